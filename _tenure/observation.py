@@ -3,15 +3,10 @@
 The pytest plugin opens one for every test of every project, so this module imports nothing of Tenure or Trio.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
+lazy from collections.abc import Callable
 
-TYPE_CHECKING = False  # importing typing would delay every program
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle._util._unseen_failures import UnseenFailures
+lazy from lifecycle._util._unseen_failures import UnseenFailures
 
 OBSERVATIONS: list[Observation] = []
 """Those that are open in this process, oldest first. In production there is none."""

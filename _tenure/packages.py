@@ -1,7 +1,5 @@
 """Find the public packages that export a name, for the error of an import from the wrong one."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """The entry point of the `tenure` console script."""
 
-from __future__ import annotations
-
 import sys
 
 from .shadowing import PackageShadowed, explain_shadowing

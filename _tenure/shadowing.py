@@ -4,12 +4,11 @@ The check runs after an import fails, or when a part that needs all packages is 
 `transport.py` if it never needs Tenure's.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Generator
 from contextlib import contextmanager
+lazy from importlib.machinery import PathFinder
 
 PACKAGES = ("actors", "leases", "lifecycle", "transport")
 
@@ -37,8 +36,6 @@ def require_all_packages() -> None:
 
 def describe_shadowing(*, trust_imported: bool = False) -> str:
     """Name the modules that shadow a Tenure package. Returns "" if there are none."""
-    from importlib.machinery import PathFinder
-
     root = os.path.dirname(os.path.dirname(__file__))
     messages: list[str] = []
     for name in PACKAGES:

@@ -1,16 +1,18 @@
 """Keep the commands and calls that inspect or change a store from creating one."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from importlib.util import find_spec
+lazy import sqlite3  # Other backends must work on a Python built without it.
 
 import trio
 
 from leases import LeasesError
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import backend_of
+lazy from leases._sql.sqlite._connection import GuardedConnection
+lazy from leases._sql.sqlite._url import SqliteUrl
+lazy from leases.postgres._store import has_store
 
 
 async def missing_store(url: object) -> str | None:
@@ -22,20 +24,12 @@ async def missing_store(url: object) -> str | None:
     if not isinstance(url, str) or simulated_environment() is not None:
         return None
     backend = backend_of(url)
-    if backend == "postgres" and find_spec("psycopg") is not None:
-        from leases.postgres._store import has_store
-
-        if not await has_store(url):
-            return "the database has no coordination store; check its name and the search_path"
+    if backend == "postgres" and find_spec("psycopg") is not None and not await has_store(url):
+        return "the database has no coordination store; check its name and the search_path"
     return await trio.to_thread.run_sync(_missing_file, url) if backend == "sqlite" else None
 
 
 def _missing_file(url: str) -> str | None:
-    import sqlite3  # Other backends must work on a Python built without it.
-
-    from leases._sql.sqlite._connection import GuardedConnection
-    from leases._sql.sqlite._url import SqliteUrl
-
     try:
         path = SqliteUrl.parse(url).path
         if not os.path.exists(path):

@@ -3,28 +3,24 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, ClassVar, Final, Never, final
+from typing import ClassVar, Final, Never, final
 
 import attrs
 import trio
 
 from lifecycle._util._environment import process_name
 from lifecycle._util._terms import Term
+lazy from leases import Claim
 
 from ._errors import InvalidSetting
 from ._model.core._actor import Actor
 from ._model.core._namespace import children_of
 from ._model.supervision._policy import UNDER_LOCK
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from leases import Claim
-
-    from ._model.core._context import ActorContext
-    from ._model.supervision._child import AnyChild
-    from ._model.supervision._handle import Supervision
+lazy from ._model.core._context import ActorContext
+lazy from ._model.supervision._child import AnyChild
+lazy from ._model.supervision._handle import Supervision
 
 _IN_USE: Final[set[Claim]] = set()
 """The claims for which a leader is running."""

@@ -1,18 +1,13 @@
 """The `tenure_channels_*` metrics, which cover both the channels of a client and the job queues of an app."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Protocol
+from collections.abc import Iterator
+from typing import Final, Protocol
 
 import attrs
 
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
+lazy from lifecycle._metrics._collector import Sample
 
 EVENTS: Final = ("put", "got", "done", "failed", "expired", "dead")
 """Message outcomes: the values of the `event` label, and fields of `ChannelCounters`."""

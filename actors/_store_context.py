@@ -5,8 +5,10 @@ An app on the job table uses this alone. A channel client adds its payload store
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from random import Random
 
 import attrs
 import trio
@@ -16,6 +18,7 @@ from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._environment import id_random, new_random, process_name
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
+lazy from leases import CoordinationStore
 
 from ._model.core._current import current_cell
 from ._model.core._internals import core_of
@@ -27,16 +30,9 @@ from ._model.supervision._numbered import supervise_numbered
 from ._model.supervision._policy import one_for_one
 from ._supervision._backoff import Backoff
 from .keepalive import LeaseKeepalive, WatchFollower
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-    from random import Random
-
-    from leases import CoordinationStore
-
-    from ._model.core._system import System
-    from ._model.core._system_core import SystemCore
-    from ._model.supervision._handle import Supervision
+lazy from ._model.core._system import System
+lazy from ._model.core._system_core import SystemCore
+lazy from ._model.supervision._handle import Supervision
 
 CLOSE_MARGIN: Final = 0.25
 """Seconds before the shutdown deadline at which a context's actors stop. Messages in flight stay reserved."""

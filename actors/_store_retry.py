@@ -1,8 +1,7 @@
 """The one policy for store errors in background work: warn (rate limited), back off and try again."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 import trio
 
@@ -10,12 +9,7 @@ from leases import LeasesError
 from lifecycle._util._exceptions import mark_handled
 
 from ._supervision._backoff import Backoff
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._store_context import StoreContext
-
+lazy from ._store_context import StoreContext
 
 BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)
 _CHANNEL_BACKOFF: Final = Backoff(0.02, max=2.0, jitter=0.5)

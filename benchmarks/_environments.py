@@ -3,8 +3,6 @@
 They are cached in the Git-ignored `.bench/` directory and rebuilt when a requirement changes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

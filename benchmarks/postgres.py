@@ -1,7 +1,5 @@
 """`python -m benchmarks.postgres [--quick] [--json FILE]`: the cost of channels on PostgreSQL. See `README.md`."""
 
-from __future__ import annotations
-
 import logging
 import math
 import os
@@ -9,10 +7,11 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import psycopg
 import trio
@@ -23,9 +22,6 @@ from actors.mq import ChannelWorker, Message, open_channels
 from benchmarks._common import _command
 from leases import open_leases
 from tests._postgres import PostgresServer, sql
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
 
 _BODY: Final = os.urandom(1024)
 _STEPS: Final = 10

@@ -3,8 +3,6 @@
 See `README.md` for the method.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Three cluster nodes with default settings share a channel that carries one message per second. See `README.md`.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,7 +1,5 @@
 """Sphinx configuration for `make docs`."""
 
-from __future__ import annotations
-
 import sys
 from importlib.metadata import version as version_of
 from pathlib import Path

@@ -1,20 +1,15 @@
 """Start a temporary etcd server on a free loopback port."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess
 import tempfile
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
 
 STARTUP_TIMEOUT = 30.0
 """Seconds."""

@@ -1,21 +1,16 @@
 """Start a temporary Redis or Valkey server on a free loopback port."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
 
 from examples._etcd import free_ports
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
 
 STARTUP_TIMEOUT = 30.0
 """Seconds."""

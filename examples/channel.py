@@ -8,8 +8,6 @@ client, which is partitioned from the store to simulate `kill -9`. When its leas
 unacknowledged messages.
 """
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

@@ -1,7 +1,5 @@
 """A WebSocket chat with an entity per room. Open http://127.0.0.1:8000/ROOM in several windows."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import asdict, dataclass

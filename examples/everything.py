@@ -11,8 +11,6 @@ after the next one has stored it. A crash can therefore repeat an order but not 
 No external server is needed.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging
@@ -25,19 +23,19 @@ import tempfile
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import trio
 
-from actors import Backoff, Child, keepalive, one_for_one, open_system, scheduled
+from actors import Actor, ActorDump, Backoff, Child, System, keepalive, one_for_one, open_system, scheduled
 from actors.keepalive import LeaseKeepalive
 from actors.metadata_io import MetadataIo, SubmitNext
-from actors.mq import ChannelWorker, open_channels
+from actors.mq import ChannelClient, ChannelWorker, Message, Producer, open_channels
 from actors.page import GetAddress, LivePage, PageSettings
 from actors.scheduled import ScheduledTask
 from actors.testing import FaultPlan, eventually
-from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeServer, TubeSettings, TubeWorker
+from actors.tubes import GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeServer, TubeSettings, TubeWorker
 from leases import LeaseManager, MemoryPayloads, MemoryStore
 from lifecycle import (
     EnvelopeMissing,
@@ -48,14 +46,9 @@ from lifecycle import (
     Runtime,
     RuntimeConfig,
     Schedule,
+    ServiceContext,
     read_envelope,
 )
-
-if TYPE_CHECKING:
-    from actors import Actor, ActorDump, System
-    from actors.mq import ChannelClient, Message, Producer
-    from actors.tubes import TubeJob
-    from lifecycle import ServiceContext
 
 OPEN = "shop/open"
 """Key that exists while the shop's lease is alive."""

@@ -5,22 +5,16 @@
 The program starts its own server on loopback. That is down at first, is restarted later, and finally stops sending.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import socket
 import sys
-from typing import TYPE_CHECKING
 
 import trio
-from trio_websocket import ConnectionClosed, WebSocketServer, open_websocket_url
+from trio_websocket import ConnectionClosed, WebSocketRequest, WebSocketServer, open_websocket_url
 
 import actors
 from actors import Actor, ActorStopped, Call, Child, Inbox, Ref, System, handles, keep_restarting, method
-
-if TYPE_CHECKING:
-    from trio_websocket import WebSocketRequest
 
 TIMEOUT = 1.0
 """Seconds for connecting, sending and closing, and of silence after which the connection counts as dead."""

@@ -1,7 +1,5 @@
 """An actor that greets."""
 
-from __future__ import annotations
-
 import sys
 
 import actors

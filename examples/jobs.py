@@ -1,7 +1,5 @@
 """Enqueue a background job that fails once, and wait for its result."""
 
-from __future__ import annotations
-
 import sys
 
 import actors

@@ -6,8 +6,6 @@
 `--seconds N` shuts down after N seconds.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

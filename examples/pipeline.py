@@ -6,8 +6,6 @@ One line is invalid, and the database is down at first, but no valid row is lost
 lines, and writes those that it has accepted.
 """
 
-from __future__ import annotations
-
 import sys
 
 import trio

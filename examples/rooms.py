@@ -1,7 +1,5 @@
 """Chat rooms over TCP, with an actor for each room. A client's first line names its room, and the others go to it."""
 
-from __future__ import annotations
-
 import actors
 from actors import Actor, Call, Group, MailboxFull, PerKey, Ref, System, method, one_for_one
 from actors.net import Connection, Server, listen

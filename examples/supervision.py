@@ -1,7 +1,5 @@
 """Supervision: restarts with backoff, directives by exception type, and escalation."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

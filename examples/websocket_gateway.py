@@ -5,24 +5,19 @@
 Other clients connect to ws://127.0.0.1:7000/. Pages of other sites are refused.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Never
+from typing import Never
 
 import trio
 
 if __name__ == "__main__" and not __package__:  # Started by its path, so Python cannot find the package `examples`.
     sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from actors import Mailbox, handles
+from actors import Call, Mailbox, Ref, System, handles
 from actors.net import Connection, WebSocketConnection, listen
 from examples.gateway import MAX_LINE, Hub, main, run_command, start_hub
 from lifecycle import Budget
-
-if TYPE_CHECKING:
-    from actors import Call, Ref, System
 
 MAX_MESSAGE = 65536
 """Bytes."""

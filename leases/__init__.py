@@ -5,8 +5,6 @@ Start with `open_leases`. All features use the `CoordinationStore` interface, wh
 of keys up to date. `leases.payload` stores large values. The package depends on `lifecycle` but not on actors.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

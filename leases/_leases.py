@@ -1,10 +1,8 @@
 """The `Leases` facade and `open_leases`."""
 
-from __future__ import annotations
-
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from lifecycle._util._background import running
 from lifecycle._util._event_loop import require_trio
@@ -18,19 +16,14 @@ from ._membership._membership import join
 from ._open import open_store
 from ._store._values import NO_LEASE
 from ._watch._hub import WatchHub
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from ._ids._cache import BlockCache
-    from ._keepalive._handle import LeaseHandle
-    from ._keepalive._settings import KeepaliveSettings
-    from ._membership._member import MemberInfo
-    from ._membership._members import Members
-    from ._membership._membership import Membership
-    from ._store._protocol import CoordinationStore
-    from ._store._values import StoreLimits
+lazy from ._ids._cache import BlockCache
+lazy from ._keepalive._handle import LeaseHandle
+lazy from ._keepalive._settings import KeepaliveSettings
+lazy from ._membership._member import MemberInfo
+lazy from ._membership._members import Members
+lazy from ._membership._membership import Membership
+lazy from ._store._protocol import CoordinationStore
+lazy from ._store._values import StoreLimits
 
 
 class Leases:

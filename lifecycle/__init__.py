@@ -5,8 +5,6 @@ a `ServiceContext`, which provides budgets, lanes (thread and process pools), sc
 Tenure's lowest layer: it imports none of the other packages and can be used without actors.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._budgets._budget import Budget as Budget

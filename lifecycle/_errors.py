@@ -4,8 +4,6 @@ A `ContractViolation` is a programming error. An `OperationalError` is a conditi
 No class is both. Validation messages name fields and rules but omit string values, which could be secrets.
 """
 
-from __future__ import annotations
-
 from lifecycle._util._error_classes import export_errors
 
 MEMORY_VARIABLE = "TENURE_PROCESS_MEMORY_LIMIT_BYTES"

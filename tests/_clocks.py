@@ -1,7 +1,5 @@
 """Clocks for tests that use short timeouts against real servers."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 SLOW_RATE = 1 / 30

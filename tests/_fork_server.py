@@ -8,8 +8,6 @@ A fork cannot show what a program imports or what happens during its imports, an
 they depend on their imports.
 """
 
-from __future__ import annotations
-
 import atexit
 import builtins
 import ctypes

@@ -1,7 +1,5 @@
 """Observe the real fsync calls, whose effect only a real power loss could show."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Deliver Ctrl-C at an exact place, through the handler that plain `trio.run` installs."""
 
-from __future__ import annotations
-
 import signal
 import sys
 

@@ -1,7 +1,5 @@
 """What a test does without a program, server or commit that it needs."""
 
-from __future__ import annotations
-
 import os
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """Wait for a condition by polling it. An exception in the condition fails the test at once."""
 
-from __future__ import annotations
-
 import inspect
 import time
 

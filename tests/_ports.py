@@ -5,8 +5,6 @@ lie below the ephemeral range, and each process reserves a block of them, so the
 restarts, also during concurrent test runs.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

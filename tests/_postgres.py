@@ -3,8 +3,6 @@
 The programs come from the directory `$TENURE_TEST_POSTGRES`, PATH, Debian's package or `.servers`.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

@@ -1,7 +1,5 @@
 """Parse Prometheus exposition text for assertions."""
 
-from __future__ import annotations
-
 from prometheus_client.parser import text_string_to_metric_families
 
 Numbers = dict[tuple[str, ...], float]

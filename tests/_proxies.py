@@ -1,7 +1,5 @@
 """Run nginx or HAProxy on loopback."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import socket

@@ -5,8 +5,6 @@ scale. That is assumed unless its file mentions `_scale` or Hypothesis, it calls
 uses etcd, whose shared servers have several threads only in a full run.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

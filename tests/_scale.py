@@ -7,8 +7,6 @@ CI repeats a case of `make test` in a full run only if that can differ; see `_re
 call these functions while a test runs, or in a parametrization, and must not read `FULL`.
 """
 
-from __future__ import annotations
-
 import os
 
 SOAK = os.environ.get("TENURE_TEST_SOAK", "") not in ("", "0")

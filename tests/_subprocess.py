@@ -4,8 +4,6 @@
 pipes themselves, and `running` for those that need Trio streams.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Temporary directories: in RAM for tests that do not check durability, and shared between test processes."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

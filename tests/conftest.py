@@ -1,7 +1,5 @@
 """Shared fixtures, Hypothesis profiles and the `row` mark. `_selection.py` chooses the tests of each run."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os
@@ -9,23 +7,19 @@ import random
 import secrets
 import signal
 import zlib
+from collections.abc import Generator
 from contextlib import suppress
 from importlib import import_module
-from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
 from trio.testing import MockClock
+lazy from _pytest.terminal import TerminalReporter
 
 from actors.testing._scheduler import seeded_scheduler
 from tests._clocks import SLOW_RATE
 from tests._scale import scaled
 from tools.conformance import COMPLETE, ROOT, MalformedRow, row_of, rows_of
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from _pytest.terminal import TerminalReporter
 
 # Hypothesis's deadlines and its speed health check fail spuriously on loaded machines. Its examples are the same in
 # every run; `--hypothesis-profile=random` searches for new ones.

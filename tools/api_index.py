@@ -1,20 +1,16 @@
 """Generate API.md, an index of the public names that is readable without Sphinx: `python -m tools.api_index`."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys
+from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from importlib.util import resolve_name
 from itertools import pairwise
 from pathlib import Path
 from pkgutil import walk_packages
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 PAGE: Final = ROOT / "API.md"

@@ -3,8 +3,6 @@
 A missing figure is an error, so that a loss cannot silently disappear.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import statistics

@@ -5,8 +5,6 @@ marks and writes the page, and `--check` only checks them. The requirements and 
 conformance.toml.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

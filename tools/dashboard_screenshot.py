@@ -3,8 +3,6 @@
 `examples.page` runs for SECONDS first. The default, 300, fills the plots.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Definition of the Grafana dashboard. `python -m tools.metrics_docs` writes its JSON."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import attrs

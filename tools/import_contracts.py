@@ -1,13 +1,7 @@
 """An import-linter contract for private modules. The built-in wildcards cannot match a leading underscore."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from importlinter import Contract, ContractCheck, fields, output
-
-if TYPE_CHECKING:
-    from grimp import ImportGraph
+lazy from grimp import ImportGraph
 
 
 class PrivateModules(Contract):

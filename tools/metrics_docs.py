@@ -1,7 +1,5 @@
 """Generate the table of metrics, their CSV catalog and the Grafana dashboard: `python -m tools.metrics_docs`."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

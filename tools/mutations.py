@@ -5,8 +5,6 @@ the entry's test there. The checkout is never modified. The exit status is 0 onl
 mutation and fails with it.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil
@@ -17,16 +15,14 @@ import tempfile
 import time
 import tomllib
 from collections import Counter
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from importlib.util import cache_from_source
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 from xml.etree import ElementTree
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
 
 ROOT = Path(__file__).resolve().parent.parent
 TABLE = Path(__file__).with_suffix(".toml")

@@ -4,21 +4,17 @@
 only compares the files. Each script is as it is sent, except for the random ID of a new entity store.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import difflib
 import io
 import re
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.cli import main as tenure
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 FOLDER: Final = Path(__file__).resolve().parent.parent / "sql"
 NAMES: Final = ("coordination.sql", "jobs.sql", "entities.sql", "entities-migration.sql")

@@ -11,8 +11,6 @@ failed test in a process of its own, passes its unknown options to pytest, and p
 The labels excuse nothing: the exit status is 0, and the caller keeps the status of the original run.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -21,15 +19,13 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    import pytest
+lazy import pytest
 
 RERUNS: Final = 2
 """How often a test must fail alone to be repeatable."""

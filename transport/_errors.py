@@ -1,7 +1,5 @@
 """Errors of the transport package. Their messages never contain secrets."""
 
-from __future__ import annotations
-
 from lifecycle._util._error_classes import export_errors
 
 

@@ -1,18 +1,14 @@
 """The running attempt, as its own code and its log records see it."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from datetime import datetime
 from functools import cache, wraps
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 
 @attrs.frozen

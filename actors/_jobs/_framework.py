@@ -1,11 +1,7 @@
 """The defaults that a web framework supplies to all apps of its process."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence
+from typing import Any, ClassVar, Protocol, final
 
 
 class Block(Protocol):

@@ -1,12 +1,11 @@
 """The descriptions of a stored job for applications, and their conversion from a row. Sans-I/O."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import Any, ClassVar, Final
 
 import attrs
 import msgspec
@@ -17,14 +16,10 @@ from actors._model.core._current import current_cell
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._error_observers import NOT_THE_TEST, is_observed, report_job_read
 from transport.wire._values import MASK, shown_value
+lazy from actors._jobs.table._control import JobSummary
+lazy from actors._jobs.table._values import AttemptRecord
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.table._control import JobSummary
-    from actors._jobs.table._values import AttemptRecord
-
-    from .registry._definition import ArgumentCodec, JobDefinition
+lazy from .registry._definition import ArgumentCodec, JobDefinition
 
 _decode_arguments: Final = msgspec.msgpack.Decoder(dict[str, bytes]).decode
 

@@ -1,10 +1,10 @@
 """A job that is about to be enqueued, and the retry policy and errors of its insert on every route and store."""
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final, final
+lazy from random import Random
 
 import attrs
 import msgspec
@@ -17,19 +17,13 @@ from leases import InstantStore, LeasesError, OutcomeUnknown, StoreClosed, Store
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._redact import redact
 from lifecycle._util._struct import Struct
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._values import Inserted
+lazy from actors._store_context import StoreContext
+lazy from leases import CoordinationStore
 
 from .registry._definition import CRON_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-    from random import Random
-
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._values import Inserted
-    from actors._store_context import StoreContext
-    from leases import CoordinationStore
-
-    from .registry._definition import JobDefinition, Registry
+lazy from .registry._definition import JobDefinition, Registry
 
 ENQUEUE_TIMEOUT: Final = 30.0
 ENQUEUE_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)

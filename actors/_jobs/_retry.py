@@ -1,7 +1,5 @@
 """`Retry`, with which a job chooses the time of its next attempt, and how a worker reads it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Final
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Iterable
+from contextlib import AbstractAsyncContextManager
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 import attrs
 
@@ -13,19 +15,13 @@ from actors._errors import InvalidSetting
 from lifecycle._util._parse import environment_variable
 from lifecycle._util._redact import redact
 from lifecycle._util._validation import is_integer
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors.aio import AdminApp
+lazy from actors.entities import Entities, EntitySettings, MemoryEntityStore
 
 from ._framework import Framework
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextlib import AbstractAsyncContextManager
-
-    from actors._jobs.table._protocol import JobStore
-    from actors.aio import AdminApp
-    from actors.entities import Entities, EntitySettings, MemoryEntityStore
-
-    from .registry._definition import Registry
-    from .registry._imports import Imports
+lazy from .registry._definition import Registry
+lazy from .registry._imports import Imports
 
 
 class _Named(Protocol):
@@ -117,8 +113,6 @@ class AppSettings:
 
     def entity_settings(self) -> EntitySettings:
         """Return the constructor's argument, or the defaults."""
-        from actors.entities import EntitySettings
-
         return self.entities or EntitySettings()
 
     def thread_limit(self) -> int | None:

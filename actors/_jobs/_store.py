@@ -6,8 +6,9 @@ jobs are from etcd or from an older release, and move into the table; see `etcd/
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from actors._jobs.table._open import can_have_job_table
 from actors._model.core._internals import core_of
@@ -15,14 +16,10 @@ from actors._model.core._open_system import open_system
 from actors._model.stopping._infrastructure import outlasting_actors
 from actors._store_context import running_context
 from leases import open_store
+lazy from actors import System
+lazy from actors._store_context import StoreContext
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from actors import System
-    from actors._store_context import StoreContext
-
-    from .etcd._engine import ChannelEngine
+lazy from .etcd._engine import ChannelEngine
 
 
 class AppStore(NamedTuple):

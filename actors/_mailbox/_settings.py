@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, get_args
+from typing import Any, Final, Literal, get_args
 
 import attrs
 
@@ -11,12 +12,8 @@ from actors._errors import InvalidSetting
 from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from lifecycle import Budget
-    from lifecycle._util._queue_policies import Coalesce, DropStale
+lazy from lifecycle import Budget
+lazy from lifecycle._util._queue_policies import Coalesce, DropStale
 
 NamedPolicy = Literal["wait", "reject", "drop_newest", "drop_oldest"]
 NAMED_POLICIES: Final[tuple[NamedPolicy, ...]] = get_args(NamedPolicy)
@@ -135,8 +132,6 @@ class Mailbox:
 
 def _from_queue_policy(policy: object, budget: Budget | None) -> CoalescePolicy | DropStalePolicy:
     """Convert a `lifecycle` queue policy, or raise `InvalidSetting` if it has no mailbox equivalent."""
-    from lifecycle._util._queue_policies import Coalesce, DropStale
-
     if isinstance(policy, Coalesce):
         return CoalescePolicy(policy.key)
     if isinstance(policy, DropStale):
@@ -156,10 +151,7 @@ def _check_limit(name: str, value: object) -> None:
 
 
 def _check_budget(budget: object, size: object) -> None:
-    if budget is not None:
-        from lifecycle import Budget
-
-        if not isinstance(budget, Budget):
-            raise InvalidSetting(f"Mailbox budget must be a lifecycle.Budget (got {budget!r})")
+    if budget is not None and not isinstance(budget, Budget):
+        raise InvalidSetting(f"Mailbox budget must be a lifecycle.Budget (got {budget!r})")
     if size is not None and (budget is None or not callable(size) or is_async(size)):
         raise InvalidSetting("Mailbox size must be a synchronous function of a message, and requires a budget")

@@ -1,19 +1,15 @@
 """What a program writes to standard error: its log, the shutdown report, and the answer to Ctrl-C."""
 
-from __future__ import annotations
-
 import logging
 import sys
+from collections.abc import Generator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors._model.core._internals import core_of
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors._model.core._system import System
-    from lifecycle import ShutdownReport
+lazy from actors._model.core._idle._work import describe_work
+lazy from actors._model.core._system import System
+lazy from lifecycle import ShutdownReport
 
 LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
@@ -52,8 +48,6 @@ def print_report(report: ShutdownReport) -> None:
 
 def print_awaited_work(system: System) -> None:
     """Tell the person who has pressed Ctrl-C why the program has not ended yet, and how to end it."""
-    from actors._model.core._idle._work import describe_work
-
     work = describe_work(core_of(system))
     waiting = f"Waiting at most {core_of(system).within_:g} s for the accepted work" + (f": {work}" if work else "")
     with suppress(OSError):  # Ctrl-C also ends the reader of a pipe, such as `tee`.

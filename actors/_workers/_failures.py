@@ -1,7 +1,5 @@
 """The classification of what a job's handler raises."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final, TypeAlias, cast
 

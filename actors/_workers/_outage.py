@@ -25,8 +25,6 @@ Rejected:
 - Pausing all processes through the store. One process with a broken network would stop the others.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from math import inf
 from typing import Final, final

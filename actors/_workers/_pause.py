@@ -1,10 +1,9 @@
 """Apply `pause_on` in a running worker: let its tasks wait for `Outage`, and show operators the pause."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Generator
 from contextlib import asynccontextmanager, contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -12,12 +11,8 @@ from lifecycle._util._rate_limited_log import INTERVAL
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 
 from ._outage import PAUSE_AFTER, Outage
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Generator
-
-    from ._base import WorkerRun
-    from ._process import Attempt
+lazy from ._base import WorkerRun
+lazy from ._process import Attempt
 
 _PAUSED: Final = (
     f"Worker %s has paused after {PAUSE_AFTER} errors in a row that pause_on lists. It tries single jobs until one"

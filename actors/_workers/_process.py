@@ -1,18 +1,14 @@
 """The state that all workers and consumers of a process share, because a crash or a thread affects them all."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Hashable
+from contextvars import Context
 from math import inf
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import trio
 
 from lifecycle._util._environment import PerProcess
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-    from contextvars import Context
 
 RUNS_ISOLATED: Final = "Starting %s in isolation, because it was in flight in at least two crashes."
 AWAITS_ISOLATION: Final = (

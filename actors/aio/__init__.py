@@ -5,8 +5,6 @@ such as `Ref.tell` work unchanged. Coroutines go through `call`, and async conte
 here also works when the caller is already on Trio, so one application can run on either kind of server.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,12 +1,10 @@
 """`ask` from asyncio, with inline dispatch."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Final, overload
+from typing import Final, overload
 
 import sniffio
 from trio.lowlevel import in_trio_task
@@ -17,14 +15,11 @@ from actors._model.core._inline import PENDING, run_inline
 from actors._model.core._ref import Ref
 from actors._model.core._reply import check_timeout
 from actors._model.mailbox._envelopes import INLINE
+lazy from actors._model.core._message import Asked
+lazy from actors.entities import EntityRef
 
 from ._stepped_ask import SteppedAsk
 from ._to_trio import call
-
-if TYPE_CHECKING:
-    from actors._model.core._message import Asked
-    from actors.entities import EntityRef
-
 
 _PLAIN_ASK: Final = vars(Ref)["ask"]
 

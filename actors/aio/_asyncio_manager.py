@@ -4,22 +4,17 @@ One asyncio task creates, enters and exits the manager, because a task group or 
 entered it. That task may be in another thread, so the two sides talk through a future and Trio's token.
 """
 
-from __future__ import annotations
-
 import asyncio
+from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import Future
-from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, final
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from typing import final
 
 import trio
 
 from lifecycle._util._exceptions import split_cancelled
 
 from ._to_asyncio import run_on_asyncio
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-    from contextlib import AbstractAsyncContextManager
 
 
 @asynccontextmanager

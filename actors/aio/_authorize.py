@@ -1,21 +1,17 @@
 """Call the `authorize` function of an `AdminApp`, for a request from an ASGI server or from Tenure's own."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, MutableMapping
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 from urllib.parse import unquote
 
 import trio
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+lazy from transport import HttpRequest
 
 from ._to_asyncio import run_on_asyncio
-
-if TYPE_CHECKING:
-    from transport import HttpRequest
 
 Message: TypeAlias = MutableMapping[str, Any]
 Authorize: TypeAlias = Callable[[Message], bool | Awaitable[bool]]

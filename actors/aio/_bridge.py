@@ -1,13 +1,14 @@
 """Call into a Trio run from asyncio, from another event loop, or from a plain thread."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar, final
+from typing import Final, Protocol, TypeVar, final
+lazy import asyncio
+lazy from datetime import timedelta
 
 import trio
 from trio.lowlevel import RunVar
@@ -18,14 +19,8 @@ from actors._model.core._internals import queue_of
 from actors._model.core._raises import declared_for, log_unreceived
 from actors._model.core._ref import Ref
 from lifecycle._util._environment import simulated_environment
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Awaitable, Callable
-    from datetime import timedelta
-
-    from actors._model.core._message import Asked, Exit
-    from lifecycle import StopMode
+lazy from actors._model.core._message import Asked, Exit
+lazy from lifecycle import StopMode
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

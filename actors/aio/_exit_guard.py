@@ -13,19 +13,14 @@ Rejected:
 - A separate loop for jobs. They could not use the application's connection pools.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
-from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, final
+from collections.abc import Callable
+from contextvars import Context, ContextVar
+from typing import Any, Final, final
 
 from lifecycle._util._exceptions import is_from_signal
 from lifecycle._util._inherited_run import exit_child
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextvars import Context
 
 _GUARD: Final[ContextVar[ExitGuard | None]] = ContextVar("tenure_exit_guard", default=None)
 

@@ -1,13 +1,12 @@
 """A Trio guest run on the current asyncio loop, shared by its users because Trio allows one run per thread."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
 import threading
+from collections.abc import Callable
 from contextvars import Context
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import outcome
 import trio
@@ -16,9 +15,6 @@ from lifecycle._util._inherited_run import register_run
 
 from ._exit_guard import unguard
 from ._host_rounds import POSTPONE_BY, HostRounds, can_host_rounds
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 @final

@@ -9,14 +9,13 @@ Without epoll, or if Trio lacks one of the names, `can_host_rounds` is false, an
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 import asyncio
+from collections.abc import Callable
 from contextvars import Context, ContextVar
 from functools import cache
 from math import ceil
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import outcome
 import sniffio
@@ -24,9 +23,6 @@ import trio
 from trio.lowlevel import in_trio_task
 
 from lifecycle._util._trio_internals import unsupported_error
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 POSTPONE_BY: Final = 0.01
 """Seconds after which a round checks again whether its loop is back in the run's thread."""

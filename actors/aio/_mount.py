@@ -7,13 +7,9 @@ By the specification, `path` begins with `root_path`, which ends at the mount po
 - A `root_path` that is percent-encoded or has extra slashes, because they pass a setting on as it was written.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping
+from typing import Any
 from urllib.parse import quote, quote_from_bytes, unquote
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
 
 
 def route_of(scope: Mapping[str, Any], has_route: Callable[[str], bool]) -> str:

@@ -1,7 +1,5 @@
 """An ask from asyncio that needs no Trio task: the caller takes the idle actor's step, and then waits for a future."""
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
 from typing import Any, Final, final

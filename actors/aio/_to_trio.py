@@ -1,10 +1,8 @@
 """Await Trio code from asyncio."""
 
-from __future__ import annotations
-
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Coroutine
 from inspect import isawaitable
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 from trio.lowlevel import in_trio_task, spawn_system_task
@@ -12,9 +10,6 @@ from trio.lowlevel import in_trio_task, spawn_system_task
 from lifecycle._util._fresh_context import fresh_context
 
 from ._guest import Completion, GuestRun
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
 
 
 def check_awaitable(value: object, function: str) -> None:

@@ -4,8 +4,6 @@ Start with `App`. `_running` composes its tree from the parts in `actors._jobs`.
 subscribers and other processes, and `_tester` runs the jobs in a test.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -5,18 +5,13 @@ These are functions, so that `help()` and an editor's completion show only the i
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 
-from typing import TYPE_CHECKING
+lazy from actors import System
+lazy from actors._jobs.client._route import Route
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from actors import System
-    from actors._jobs.client._route import Route
-
-    from ._app import App
+lazy from ._app import App
 
 
 def route_of(app: App) -> Route:

@@ -7,8 +7,6 @@ Exit status: 0 success; 1 failure or unhealthy shutdown report; 2 invalid argume
 interrupted with work still in flight.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -1,14 +1,9 @@
 """Format tables, sizes, times and application data for terminal and JSON output."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, tzinfo
-from typing import TYPE_CHECKING
 
 from lifecycle._util import _text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 UNITS = ("B", "kB", "MB", "GB", "TB")
 

@@ -1,10 +1,10 @@
 """Format help text and one-line errors. Keep imports cheap: every command loads this module."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable
+lazy from shutil import get_terminal_size  # slow: shutil imports the compression modules
+lazy from textwrap import wrap  # slow: it compiles several regular expressions
 
 from actors._command_errors import fail as fail
 
@@ -80,14 +80,10 @@ def usage_error(command: str, problem: str) -> int:
 
 
 def _wrap(text: str, width: int) -> list[str]:
-    from textwrap import wrap  # slow: it compiles several regular expressions
-
     return wrap(text, width, break_on_hyphens=False)
 
 
 def _width() -> int:
-    from shutil import get_terminal_size  # slow: shutil imports the compression modules
-
     return max(40, min(MAX_WIDTH, get_terminal_size().columns))
 
 

@@ -1,19 +1,15 @@
 """The argument parser shared by all commands: argparse with Tenure's help layout and one-line errors."""
 
-from __future__ import annotations
-
 import argparse
 import math
 from collections.abc import Callable, Iterator, Mapping
+lazy from difflib import get_close_matches
+lazy from typing import NoReturn
 
 from lifecycle._util._parse import BOOLEANS, environment_variable, parse_duration, parse_size
 
 from . import _help
 from ._registry import COMMANDS
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from typing import NoReturn
 
 
 class Parser(argparse.ArgumentParser):
@@ -66,8 +62,6 @@ class Parser(argparse.ArgumentParser):
             # An optional positional may follow an option. This mode comes second because it garbles the usage line.
             options, unknown = self.parse_known_intermixed_args(words)
         if unknown:
-            from difflib import get_close_matches
-
             near = get_close_matches(unknown[0], [name for action in self.actions for name in action.option_strings], 1)
             self.error(f"unrecognized arguments: {' '.join(unknown)}" + (f" (did you mean {near[0]}?)" if near else ""))
         return options

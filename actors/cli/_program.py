@@ -1,18 +1,14 @@
 """Dispatch to a command. `--help` and `--version` are answered without importing one."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
+lazy from collections.abc import Callable, Sequence
+lazy from difflib import get_close_matches
 
 from actors._command_errors import command_line
 
 from ._help import CommandError, fail, join_sections, prose, section, usage, usage_error
 from ._registry import COMMANDS, DESCRIPTION, EPILOG
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 NO_EXTRA = "needs the extra `cli`, which is not installed: pip install cyclopts rich"
 
@@ -68,8 +64,6 @@ def version() -> str:
 
 
 def _unknown_command_message(name: str) -> str:
-    from difflib import get_close_matches
-
     if not name:
         return f"missing command; choose from {', '.join(COMMANDS)}"
     near = get_close_matches(name, COMMANDS, 1)

@@ -1,7 +1,5 @@
 """Command names and summaries, available without importing the commands."""
 
-from __future__ import annotations
-
 DESCRIPTION = "Actors on Trio for services that own things: queues, leases, files, background jobs."
 
 EPILOG = """\

@@ -10,8 +10,6 @@ complete files. An interrupted run loses at most the work since the last checkpo
 `_full` is the larger demo behind `make demo`, with worker processes, a tube and a channel.
 """
 
-from __future__ import annotations
-
 from ._errors import DemoError
 from ._run import run, run_full_ as run_full_
 from ._settings import Settings, standard_library

@@ -4,13 +4,12 @@ A checkpoint is two lines of JSON: a header with the format version and the body
 each file's size, modification time and counts. The file is replaced atomically.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat
 import zlib
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import Any, BinaryIO
+lazy from pathlib import Path
 
 import attrs
 
@@ -20,9 +19,6 @@ from ._counts import Counts
 from ._errors import DemoError, checkpoint_refused, checkpoint_unwritable
 from ._files import File, reason_of
 from ._messages import Counted
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 FORMAT = 1
 """The format version that is written, and the newest that can be read."""

@@ -1,7 +1,5 @@
 """Count lines, words, functions and tokens. Sans-I/O."""
 
-from __future__ import annotations
-
 import heapq
 import re
 import unicodedata

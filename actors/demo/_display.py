@@ -1,7 +1,5 @@
 """The terminal progress bar."""
 
-from __future__ import annotations
-
 from typing import TextIO
 
 import attrs

@@ -1,13 +1,8 @@
 """Demo errors. A `DemoError` aborts the run; a `FileError` fails one file, which is listed in the result."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from lifecycle._util._error_classes import export_errors
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class DemoError(Exception):

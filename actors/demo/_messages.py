@@ -1,7 +1,5 @@
 """The pipeline's messages, in processing order."""
 
-from __future__ import annotations
-
 import attrs
 
 from actors import Request

@@ -7,8 +7,6 @@ main ──Read──▶ readers ──Count──▶ workers (supervised, with 
 Read and Count are requests. Waiting for their replies provides backpressure. Counted is one-way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The reader actor, which passes one file at a time through the workers to the tally."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

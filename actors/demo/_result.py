@@ -1,7 +1,5 @@
 """The result of a run, and its text and JSON output."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Run the pipeline in its own runtime and collect the result."""
 
-from __future__ import annotations
-
 import os
 import stat
 import time
@@ -17,6 +15,7 @@ from ._full._result import FullResult
 from ._pipeline import Pipeline
 from ._result import Repairs, Result
 from ._settings import Settings
+lazy from ._full._service import run_service
 
 
 def run(settings: Settings) -> Result:
@@ -90,7 +89,5 @@ def _load_previous(settings: Settings) -> Checkpoint:
 
 def run_full_(settings: Settings) -> tuple[FullResult, ShutdownReport]:
     """Run `tenure demo --full`. It is imported here so that the word count starts without the other components."""
-    from ._full._service import run_service
-
     require_directory(settings.path)
     return run_service(settings)

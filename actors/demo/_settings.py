@@ -1,7 +1,5 @@
 """Demo settings."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sysconfig

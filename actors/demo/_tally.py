@@ -1,7 +1,5 @@
 """The tally actor, which owns all of the pipeline's state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

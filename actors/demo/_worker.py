@@ -1,7 +1,5 @@
 """The worker actor, which counts blocks, and the deterministic plan of the crashes that are injected into it."""
 
-from __future__ import annotations
-
 from random import Random
 
 import attrs

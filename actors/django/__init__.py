@@ -4,8 +4,6 @@ Add `"actors.django"` to `INSTALLED_APPS`. `_framework` then gives apps Django's
 registers a job for each queue in `TASKS`, and `_tasks` is what such a job runs.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The names of `django.tasks`, or of its backport if that is in `INSTALLED_APPS`."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING
 

@@ -1,11 +1,9 @@
 """`TaskBackend`: enqueue Django's tasks as jobs, and read their results."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from django.apps import apps
 from django.core import checks
@@ -15,17 +13,14 @@ from django.utils import timezone
 from actors._jobs._info import job_info, stored_id
 from actors.app._internals import route_of
 from transport.wire._values import check_size
+lazy from actors.app import App
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
 from ._project import JOB_PREFIX, bind
 from ._stored_json import loaded_value, stored_call
 from ._tasks import as_json, find_task, new_result, result_of
-
-if TYPE_CHECKING:
-    from actors.app import App
-
-    from ._project import Binding
-    from ._tasks import Task, TaskResult
+lazy from ._project import Binding
+lazy from ._tasks import Task, TaskResult
 
 
 class TaskBackend(BaseTaskBackend):

@@ -1,7 +1,5 @@
 """Importing this prepares the child process of a job, as `manage.py tenure_worker` prepares its worker."""
 
-from __future__ import annotations
-
 import os
 
 import django

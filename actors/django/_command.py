@@ -1,10 +1,9 @@
 """The base of the commands that run a `tenure` command on the project's app."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
+lazy from argparse import Action, ArgumentParser
 
 from django.core.management import BaseCommand, CommandError
 
@@ -12,11 +11,7 @@ from actors import cli
 
 from ._discovery import discover
 from ._project import configured_apps, module_apps
-
-if TYPE_CHECKING:
-    from argparse import Action, ArgumentParser
-
-    from ._project import Binding
+lazy from ._project import Binding
 
 
 class AppCommand(BaseCommand):

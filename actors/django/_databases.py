@@ -4,23 +4,20 @@ Design: A URL identifies a store in caches and in comparisons, so on PostgreSQL 
 settings lead to the same place. Each new connection asks the engine again, through `LOGINS`.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Mapping
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import parse_qs, quote, urlencode, urlsplit
 
 from django.db import DatabaseError, connections
+lazy from psycopg import pq
 
 from leases._sql.postgres._logins import LOGINS
 
 from ._sqlite_store import sqlite_url
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 _stores: Final[dict[str, tuple[dict[str, Any], str | None]]] = {}
 """By alias, the last settings and their URL."""
@@ -78,8 +75,6 @@ def _for_libpq(parameters: Mapping[str, object]) -> list[str]:
     """Leave out the names that the driver or the engine consumes."""
     if find_spec("psycopg") is None:  # Opening the store will say that.
         return [*parameters]
-    from psycopg import pq
-
     known = {each.keyword.decode() for each in pq.Conninfo.parse(b"")}
     return [name for name in parameters if name in known]
 

@@ -1,7 +1,5 @@
 """The app of a backend that names none. A child process finds an app by the module that has created it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.app import App

@@ -1,7 +1,5 @@
 """Import the modules `tasks` and `jobs` of the installed applications."""
 
-from __future__ import annotations
-
 import os
 import re
 from importlib import import_module

@@ -5,12 +5,10 @@ Invariants: A job that is being moved is claimable in at most one store, and a c
 Rejected: Moving the file. Another process may have it open, and would go on writing to a deleted log.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -19,11 +17,9 @@ from actors._jobs._framework import Framework
 from actors._jobs.table._open import open_job_store
 from leases import LeasesError, open_store
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs.table._protocol import JobStore
 
 from ._sqlite_store import database_file, store_path_for
-
-if TYPE_CHECKING:
-    from actors._jobs.table._protocol import JobStore
 
 RELEASE_DEPTH: Final = 3
 """The most levels by which a release's folder can be above the link."""

@@ -1,12 +1,10 @@
 """Create or upgrade Tenure's tables after `manage.py migrate`, without importing the modules `tasks` and `jobs`."""
 
-from __future__ import annotations
-
 import io
 import sys
 from contextlib import redirect_stdout
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from django.core.management import CommandError
 from django.db import DEFAULT_DB_ALIAS
@@ -15,13 +13,11 @@ from actors import cli
 from actors._jobs.registry._imports import APPS
 from actors.app._internals import required_partitions, route_of
 from lifecycle._util._parse import environment_variable, is_postgres_url
+lazy from actors.app import App
 
 from ._databases import is_same_database, store_of
 from ._linked_stores import collect_jobs
 from ._project import configured_apps, is_testing, module_apps
-
-if TYPE_CHECKING:
-    from actors.app import App
 
 
 def create_tables(*, using: str, verbosity: int = 1, stdout: Any = None, **_: object) -> None:

@@ -5,18 +5,15 @@ it, for up to `timeout` seconds. WAL mode lets readers work beside the writer. W
 one task of the queue at a time.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from django import conf
 from django.db import DatabaseError, connections
 
-from ._project import configured_apps
+lazy from actors.app import App
 
-if TYPE_CHECKING:
-    from actors.app import App
+from ._project import configured_apps
 
 
 def locking_warning(app: App, served: frozenset[str] | None) -> str:

@@ -5,8 +5,6 @@ are stored as they are. A call with JSON text has a prefix before its task's pat
 then cannot import the task, and leaves it for another instead of running it with the wrong arguments.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

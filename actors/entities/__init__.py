@@ -5,8 +5,6 @@ partitions to processes and forwards requests, `_runtime` runs and commits the t
 `_stores` holds the data and the owners. Safety depends only on the store's epoch check, and never on a clock.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

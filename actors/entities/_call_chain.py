@@ -4,21 +4,14 @@ Actor asks carry nothing for this. Each one knows its sender, so the chain is fo
 entity.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from trio.lowlevel import current_task, in_trio_task
 
 from actors._model.core._current import current_cell
 from actors._model.core._deadlock import must_await
+lazy from actors._model.core._cell import Cell
 
 from ._runtime._activation import EntityActor
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-
-    from ._runtime._activation import Activation
+lazy from ._runtime._activation import Activation
 
 
 def calling_turn() -> Activation | None:

@@ -1,7 +1,6 @@
 """The application's handles: `Entities` and `EntityRef`."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from datetime import timedelta
 from functools import partial
 from threading import get_ident
@@ -17,6 +16,9 @@ from actors._model.core._methods._ref_errors import missing_attribute
 from actors._model.core._reply import check_timeout
 from actors._model.telemetry._tracing import TracedMessage
 from actors.node import DeliveryUnknown
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._message import Asked
+lazy from actors._model.telemetry._tracing import Tracer
 
 from ._call_chain import waiting_turn
 from ._errors import path_of
@@ -35,23 +37,15 @@ from ._runtime._activation import EntityActor
 from ._runtime._call import BYSTANDER_BLAME, Call
 from ._stores._memory import MemoryEntityClient
 from ._stores._protocol import IMMEDIATELY
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._message import Asked
-    from actors._model.telemetry._tracing import Tracer
-
-    from ._entity import Entity
-    from ._entity_type import EntityType, MessageType
-    from ._hosts._protocol import StoredRequest
-    from ._runtime._activation import Activation
-    from ._runtime._context import EntityContext
-    from ._runtime._router import Router
-    from ._snapshot import EntitiesSnapshot
-    from ._stores._protocol import EntityId, StoredMessage
-    from ._stores._scan import KeyRange, Row
+lazy from ._entity import Entity
+lazy from ._entity_type import EntityType, MessageType
+lazy from ._hosts._protocol import StoredRequest
+lazy from ._runtime._activation import Activation
+lazy from ._runtime._context import EntityContext
+lazy from ._runtime._router import Router
+lazy from ._snapshot import EntitiesSnapshot
+lazy from ._stores._protocol import EntityId, StoredMessage
+lazy from ._stores._scan import KeyRange, Row
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

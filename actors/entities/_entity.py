@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar, overload
+from typing import Any, ClassVar, Generic, TypeVar, overload
 
 from actors._errors import InvalidSetting
+lazy from actors.mq import Payload
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from actors.mq import Payload
-
-    from ._app_services import RegisteredJob, RegisteredTopic
-    from ._entities import Entities
-    from ._runtime._effects import TurnEffects
+lazy from ._app_services import RegisteredJob, RegisteredTopic
+lazy from ._entities import Entities
+lazy from ._runtime._effects import TurnEffects
 
 M_contra = TypeVar("M_contra", contravariant=True)
 S = TypeVar("S")

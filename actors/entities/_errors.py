@@ -1,9 +1,5 @@
 """Errors that are specific to entities. Delivery errors are those of `actors` and `actors.node`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import attrs
 import trio
 
@@ -14,9 +10,7 @@ from lifecycle._util._error_classes import export_errors
 from lifecycle._util._text import describe_error
 
 from ._partition_map import decode_text
-
-if TYPE_CHECKING:
-    from ._stores._protocol import EntityId
+lazy from ._stores._protocol import EntityId
 
 
 def path_of(entity: EntityId) -> str:

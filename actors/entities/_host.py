@@ -1,9 +1,8 @@
 """The supervised actor that connects the parts of the entity runtime and shuts them down in order."""
 
-from __future__ import annotations
-
+from collections.abc import Collection
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar, Final, Never, final
+from typing import ClassVar, Final, Never, final
 
 import trio
 
@@ -14,6 +13,10 @@ from actors._model.stopping._infrastructure import wait_for_other_actors
 from actors._model.stopping._ranks import StopRank
 from actors._model.supervision._policy import one_for_one
 from lifecycle import leaves
+lazy from actors._model.core._inbox import Inbox
+lazy from actors._model.core._message import Exit
+lazy from actors._model.core._ref import AnyRef
+lazy from actors.node import Cluster
 
 from ._hosts._gateway import Gateway
 from ._hosts._links import ClusterLinks, LocalLinks
@@ -26,18 +29,9 @@ from ._runtime._dispatcher import Dispatcher
 from ._runtime._loader import Loader
 from ._runtime._maintenance import maintain
 from ._runtime._partitions import PartitionTable
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from actors._model.core._inbox import Inbox
-    from actors._model.core._message import Exit
-    from actors._model.core._ref import AnyRef
-    from actors.node import Cluster
-
-    from ._runtime._context import EntityContext
-    from ._runtime._router import Router
-    from ._snapshot import EntitiesSnapshot
+lazy from ._runtime._context import EntityContext
+lazy from ._runtime._router import Router
+lazy from ._snapshot import EntitiesSnapshot
 
 RELEASE_TIME: Final = 0.5
 """The seconds before the shutdown deadline that are reserved for releasing the partitions."""

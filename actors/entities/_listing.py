@@ -4,20 +4,15 @@ The iterators are not generators, and hold nothing in the store between two page
 `break`, and can continue after an error or a cancellation.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Any, Self, final
+from collections.abc import Awaitable, Callable
+from typing import Any, Self, final
 
 from ._partition_map import MAX_KEY_BYTES, decode_text, encode_text
 from ._stores._protocol import StoredState
 from ._stores._scan import KeyRange, is_full
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._entity_type import EntityType
-    from ._stores._scan import Row
+lazy from ._entity_type import EntityType
+lazy from ._stores._scan import Row
 
 
 class _Listing:

@@ -1,20 +1,15 @@
 """Prometheus metrics for entities. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator
+from typing import Final, final
 
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
+lazy from lifecycle._metrics._collector import Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-    from ._entities import Entities
+lazy from ._entities import Entities
 
 _STORE: Final = {"store": NAMES}
 _TYPE: Final = {**_STORE, "entity": NAMES}

@@ -1,10 +1,9 @@
 """Open an entity store and start the actors that serve it."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 import trio
@@ -19,6 +18,10 @@ from leases import StoreError
 from lifecycle import leaves
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._event_loop import require_trio
+lazy from actors._model.core._system import System
+lazy from actors._model.supervision._handle import Supervision
+lazy from actors.mq import Producer
+lazy from actors.node import Cluster
 
 from ._entities import Entities
 from ._entity_type import EntityType
@@ -28,18 +31,9 @@ from ._runtime._context import EntityContext
 from ._runtime._router import Router
 from ._settings import EntitySettings
 from ._stores._open import admin_url, open_entity_store
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
-
-    from actors._model.core._system import System
-    from actors._model.supervision._handle import Supervision
-    from actors.mq import Producer
-    from actors.node import Cluster
-
-    from ._app_services import AppServices
-    from ._entity import Entity
-    from ._stores._memory import MemoryEntityStore
+lazy from ._app_services import AppServices
+lazy from ._entity import Entity
+lazy from ._stores._memory import MemoryEntityStore
 
 _STRATEGY: Final = one_for_one(max_restarts=5, within=60.0, backoff=Backoff(0.05, max=2.0))
 """For the infrastructure only. An exception in an entity's handler never reaches this supervisor."""

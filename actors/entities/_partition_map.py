@@ -1,7 +1,5 @@
 """The fixed mapping of entity keys to partitions, and the size limits. Both are part of the stored format."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from xxhash import xxh3_64_intdigest

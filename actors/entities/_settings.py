@@ -1,7 +1,5 @@
 """Limits and timeouts of entities."""
 
-from __future__ import annotations
-
 import attrs
 
 from actors._errors import InvalidSetting

@@ -1,7 +1,5 @@
 """Point-in-time statistics of the entities of one process."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -1,16 +1,16 @@
 """Administrative operations on a channel: configure, delete, purge and dead-letter redrive."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
 from actors._store_retry import StoreRetry
 from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
 from lifecycle._util._logs import get_logger
+lazy from leases import Action, KeyValue
 
 from ._channel._capacity import CapacityReservation, CapacityTracker
 from ._channel._configure import change_settings
@@ -26,15 +26,9 @@ from ._consumer._log_reader import decode
 from ._consumer._offsets import OffsetWriter, payloads_of
 from ._errors import ChannelBroken, ChannelNotFound, NoMessage
 from ._stats._failed_messages import dead_letter_id
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping
-
-    from leases import Action, KeyValue
-
-    from ._channel._client_context import ClientContext
-    from ._channel._membership import ChannelMembership, RoleName
-    from ._channel._records import Migration
+lazy from ._channel._client_context import ClientContext
+lazy from ._channel._membership import ChannelMembership, RoleName
+lazy from ._channel._records import Migration
 
 _MAX_ATTEMPTS: Final = 8
 

@@ -8,8 +8,6 @@ that leaves during a request is detected by `_read_ahead`, and `_orphans` limits
 modules early. `_one_way` and `_websocket` extend these parts.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

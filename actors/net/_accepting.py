@@ -4,11 +4,9 @@ Design: `Listener.accept` drops the client's address, which the socket no longer
 tell a stopping server whether a client is waiting. So for Trio's own listeners, `Acceptor` accepts on the socket.
 """
 
-from __future__ import annotations
-
 import socket
 from copy import copy
-from typing import TYPE_CHECKING, Any, TypeAlias, cast, final
+from typing import Any, TypeAlias, cast, final
 
 import trio
 
@@ -16,9 +14,7 @@ from lifecycle._util._accept import AcceptPolicy
 from lifecycle._util._direct_socket import is_system_socket
 
 from ._streams import peer_address
-
-if TYPE_CHECKING:
-    from ._log import ServerLog
+lazy from ._log import ServerLog
 
 Accepted: TypeAlias = tuple[trio.abc.Stream, object]
 """A client's stream and address."""

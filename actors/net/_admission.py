@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from collections.abc import Awaitable, Callable
 
 import attrs
 import trio
 
+lazy from actors._model.core._cell import Cell
+
 from ._client import Client
 from ._streams import STREAM_ERRORS, as_tls
+lazy from ._capacity import Slot
+lazy from ._client import ServerParts
+lazy from ._log import ServerLog
+lazy from ._streams import TlsStream
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+type ClientFactory = Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]
 
-    from actors._model.core._cell import Cell
-
-    from ._capacity import Slot
-    from ._client import ServerParts
-    from ._log import ServerLog
-    from ._streams import TlsStream
-
-ClientFactory: TypeAlias = "Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]"
-
-Handshake: TypeAlias = "Callable[[trio.abc.Stream, object, ServerParts], Awaitable[ClientFactory | None]]"
+type Handshake = Callable[[trio.abc.Stream, object, ServerParts], Awaitable[ClientFactory | None]]
 """The opening of a protocol, which precedes the actor. It returns None if it has refused the client."""
 
 

@@ -1,9 +1,8 @@
 """Check the arguments of `listen`, so that a mistake is raised there and not when the first client arrives."""
 
-from __future__ import annotations
-
 import inspect
-from typing import TYPE_CHECKING, Any, Final, TypeGuard, cast
+from collections.abc import Sequence
+from typing import Any, Final, TypeGuard, cast
 
 import trio
 
@@ -13,17 +12,12 @@ from actors._model.core._body import mailbox_of, takes_inbox
 from actors._model.core._system import System
 from lifecycle._util._callables import call_target, name_of, own_signature
 from lifecycle._util._validation import is_integer
+lazy from actors._mailbox._settings import Mailbox
 
 from ._connection import Connection
 from ._mailbox import check_mailbox
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._mailbox._settings import Mailbox
-
-    from ._admission import Handshake
-    from ._limits import Limits
+lazy from ._admission import Handshake
+lazy from ._limits import Limits
 
 DEFAULT_HOST: Final = "127.0.0.1"
 MAX_PORT: Final = 65535

@@ -1,26 +1,20 @@
 """The input of a `Connection`: a stream of bytes, which its `take_frame` divides."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
+
+lazy import trio
 
 from lifecycle import ContractViolation
 from lifecycle._util._direct_socket import DEFAULT_RECEIVE_BYTES, DirectSocket
+lazy from actors._model.core._cell import Cell
 
 from ._input import ClientInput, Input
 from ._read_ahead import ReadAhead
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import trio
-
-    from actors._model.core._cell import Cell
-
-    from ._connection import Connection
-    from ._limits import Limits
-    from ._timeouts import Timeouts
+lazy from ._connection import Connection
+lazy from ._limits import Limits
+lazy from ._timeouts import Timeouts
 
 
 @final

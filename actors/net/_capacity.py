@@ -4,8 +4,6 @@ Rejected: Letting a new client wait for a connection that is closing. It would h
 of the others may need, because the default limit is close to the usual `ulimit -n`.
 """
 
-from __future__ import annotations
-
 from typing import Literal, final
 
 import trio

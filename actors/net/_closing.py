@@ -7,20 +7,15 @@ Input that arrives after the close causes a reset too, so silence counts only on
 Rejected: `SSLStream.aclose`. It closes the socket right after the close_notify, and so causes that reset.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from ._output import MAX_UNSENT
 from ._streams import STREAM_ERRORS, as_tls, has_undelivered_output, transport_of, undelivered_bytes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._streams import TlsStream
+lazy from ._streams import TlsStream
 
 MAX_SILENCE: Final = 1.0
 """Seconds of silence after which a client that does not close its side is presumed to send no more."""

@@ -13,12 +13,10 @@ actor, and it can depend on the state that the previous frame has left.
 Rejected: Handling several pipelined frames in one turn. Telling each to a hub would then overflow its mailbox.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from math import inf
-from typing import TYPE_CHECKING, Any, ClassVar, final
+from typing import Any, ClassVar, final
 
 import attrs
 import trio
@@ -27,13 +25,11 @@ from actors._errors import ActorCrashed, ActorError, MessageDropped, MessageRefu
 from actors._model.core._current import CURRENT
 from actors._model.core._message import Request
 from lifecycle._util._error_observers import report_caught
+lazy from actors._model.core._cell import Cell
 
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-
-    from ._connection import Connection
-    from ._limits import Limits
-    from ._timeouts import Timeouts
+lazy from ._connection import Connection
+lazy from ._limits import Limits
+lazy from ._timeouts import Timeouts
 
 
 @final

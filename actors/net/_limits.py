@@ -1,7 +1,5 @@
 """The limits that keep one client from harming the others."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,20 +1,14 @@
 """Derive each connection's mailbox from the one that its class declares."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
 
 from actors._errors import InvalidSetting
+lazy from actors._mailbox._settings import Mailbox
 
 from ._input import ClientInput
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._mailbox._settings import Mailbox
 
 
 def check_mailbox(declared: Mailbox) -> None:

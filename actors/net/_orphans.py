@@ -9,19 +9,15 @@ Invariants:
 - It is killed one `idle_timeout` after that, but never while that could cancel the running handler of another actor.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
+
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._reply import Ask
+lazy from actors._model.core._timer_queue import TimerEntry
 
 from ._timeouts import RECHECK_DELAY
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._reply import Ask
-    from actors._model.core._timer_queue import TimerEntry
 
 
 @final

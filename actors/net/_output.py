@@ -10,18 +10,14 @@ Rejected:
 - Sending inside `write`. A handler that writes a header and a body would send two packets.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._direct_socket import DirectSocket
+lazy from actors._model.mailbox._queue import MessageQueue
 
-if TYPE_CHECKING:
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._timeouts import Timeouts
+lazy from ._timeouts import Timeouts
 
 MAX_UNSENT: Final = 65536
 """The bytes of one send, and the number of unsent bytes at which a write waits."""

@@ -5,8 +5,6 @@ with `OSError`. Other programs keep their fast start, because only `listen` need
 `test_server_leaves_no_import_for_later` finds a lazy import that is missing here.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from importlib import import_module
 from typing import Final

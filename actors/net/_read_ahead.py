@@ -4,16 +4,12 @@ Design: The end of the input comes after any pipelined requests, so those have t
 which an ordinary request must not pay for. So this begins only when a request has been pending for `idle_timeout`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from ._streams import STREAM_ERRORS, enable_keepalive, may_have_hung_up
-
-if TYPE_CHECKING:
-    from ._timeouts import Timeouts
+lazy from ._timeouts import Timeouts
 
 MAX_READ_AHEAD: Final = 65536
 """The number of kept bytes at which reading stops."""

@@ -1,23 +1,19 @@
 """Look through the TLS layer of a stream or listener, at its socket."""
 
-from __future__ import annotations
-
 import fcntl
 import select
 import socket
 import sys
 import termios
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
 from lifecycle._util._direct_socket import is_system_socket
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-TlsStream: TypeAlias = "trio.SSLStream[trio.abc.Stream]"
+type TlsStream = trio.SSLStream[trio.abc.Stream]
 
 STREAM_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError)
 """What a stream raises once its client is gone."""

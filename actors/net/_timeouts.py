@@ -5,18 +5,14 @@ system looks at both when the earlier could have passed. A cancel scope for each
 a task for each client more memory than its actor.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from actors._model.core._system_core import SystemCore
+lazy from actors._model.core._timer_queue import TimerEntry
 
-    from actors._model.core._system_core import SystemCore
-    from actors._model.core._timer_queue import TimerEntry
-
-    from ._limits import Limits
+lazy from ._limits import Limits
 
 RECHECK_DELAY: Final = 1.0
 """Seconds between the checks of a client that would be idle if the server were not working for it."""

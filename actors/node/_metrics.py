@@ -1,20 +1,15 @@
 """Prometheus metrics for a node and its links. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator
+from typing import Final, final
 
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
+lazy from lifecycle._metrics._collector import Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-    from ._node import Node
+lazy from ._node import Node
 
 _NODE: Final = {"node": NAMES}
 _PEER: Final = {**_NODE, "peer": NAMES}

@@ -8,8 +8,6 @@ the actors' counters, both in short time slices. `_polling` sends each browser t
 escapes and redacts all of it. The front end in `files` has no build step.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

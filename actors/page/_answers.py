@@ -1,8 +1,7 @@
 """The responses and request decoding that the routes share, and the timeout of those that use a store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable
+from typing import Final
 
 import msgspec
 import trio
@@ -13,12 +12,7 @@ from lifecycle._util._text import describe_error, printable
 from transport import HttpResponse
 
 from ._text import MAX_TEXT
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._presenter import Presenter
-
+lazy from ._presenter import Presenter
 
 STORE_TIMEOUT: Final = 9.0
 """Seconds per request. The HTTP server allows ten, and its own timeout response would not say what to do."""

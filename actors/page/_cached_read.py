@@ -1,18 +1,13 @@
 """A value that is slow to read, and is refreshed in the background only while viewers ask for it."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import error_text
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
 
 STALE_AFTER: Final = 5.0
 READ_TIMEOUT: Final = 60.0

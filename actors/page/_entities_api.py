@@ -8,35 +8,30 @@ The routes have the same access rules as those for jobs, and cannot read an `emb
 If a listed key is escaped or truncated, its row has the key's bytes in `hex`, which the other routes accept.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from urllib.parse import parse_qsl
 
 import trio
 
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
+lazy from actors._model.core._system import System
+lazy from actors.entities._admin._inspect import NoSuchEntity, list_entities, show_entity
+lazy from actors.entities._admin._repair import redrive
+lazy from actors.entities._admin._session import AdminError, Selection
+lazy from transport import HttpRequest, HttpResponse
 
 from ._answers import STORE_TIMEOUT, Refused, decode_body, store_answer
 from ._api import FORMAT
 from ._discovery import components
 from ._job_rows import entity_row, job_row
 from ._text import MAX_TEXT, WHOLE_TEXT
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._model.core._system import System
-    from actors.entities._admin._session import Selection
-    from transport import HttpRequest, HttpResponse
-
-    from ._jobs import JobsPanel
-    from ._presenter import Presenter
-
+lazy from ._jobs import JobsPanel
+lazy from ._presenter import Presenter
 
 MAX_FAILING: Final = 100
 MAX_PER_SECTION: Final = 20
@@ -124,8 +119,6 @@ class EntitiesApi:
 
     async def _redrive(self, request: HttpRequest, presenter: Presenter) -> object:
         """`POST /entities/redrive` with an `EntityName`"""
-        from actors.entities._admin._repair import redrive
-
         name = decode_body(request.body, EntityName, '{"type": "Order", "key": "17"}')
         selection, count = _selection(name.type, name), 0
         _log.warning("%s: redrive of %r %r requested through the dashboard", self._system.name, name.type, name.key)
@@ -137,8 +130,6 @@ class EntitiesApi:
 
 
 def _selection(kind: str, name: EntityName) -> Selection:
-    from actors.entities._admin._session import AdminError, Selection
-
     try:
         return Selection.of(kind, bytes.fromhex(name.hex).decode(errors="surrogatepass") if name.hex else name.key)
     except (AdminError, ValueError) as error:
@@ -146,16 +137,11 @@ def _selection(kind: str, name: EntityName) -> Selection:
 
 
 def _list_failing(url: str) -> list[dict[str, Any]]:
-    from actors.entities._admin._inspect import list_entities
-    from actors.entities._admin._session import Selection
-
     return [*list_entities(url, Selection(), failing=True, limit=MAX_FAILING + 1, timeout=STORE_TIMEOUT)]
 
 
 def _show(url: str, entity: Selection, is_whole: bool) -> dict[str, Any] | None:
     """Describe an entity, with its data as text. `is_long` says whether there is more to see with `is_whole`."""
-    from actors.entities._admin._inspect import NoSuchEntity, show_entity
-
     with suppress(NoSuchEntity):
         details = show_entity(url, entity, MAX_PER_WHOLE_SECTION if is_whole else MAX_PER_SECTION, STORE_TIMEOUT)
         messages = [each for name in _SECTIONS for each in details[name]]

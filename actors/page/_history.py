@@ -4,24 +4,21 @@
 an actor's plots are already filled when it is opened.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import deque
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, final
 
 import attrs
 
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
+lazy from actors._model.core._cell import Cell
 
-    from ._tree_index import FlatTree
+lazy from ._tree_index import FlatTree
 
 MAX_SAMPLES: Final = 300
 """Five minutes of samples at one per second."""
 
-Sample: TypeAlias = "tuple[float, ...]"
+type Sample = tuple[float, ...]
 """A timestamp followed by the sampled values."""
 
 SNAPSHOT_INTERVAL: Final = 5.0

@@ -3,17 +3,13 @@
 Nothing is decoded for a client that is `redacted`.
 """
 
-from __future__ import annotations
-
 import reprlib
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lifecycle._util._text import printable
+lazy from actors._jobs.monitor import Call, JobView
 
 from ._text import MAX_NAME, MAX_TEXT, REDACTED, PublicText, public
-
-if TYPE_CHECKING:
-    from actors._jobs.monitor import Call, JobView
 
 _SHORT: Final = reprlib.Repr(
     maxlevel=4, maxdict=20, maxlist=20, maxtuple=20, maxstring=MAX_NAME, maxlong=MAX_NAME, maxother=MAX_NAME

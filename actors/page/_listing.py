@@ -1,27 +1,21 @@
 """Filter and sort actors for `/tree.json` and the dashboard table."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast, get_args
+from collections.abc import Callable
+from typing import Any, Final, Literal, TypeAlias, cast, get_args
 from urllib.parse import parse_qsl
 
 import attrs
 
 from actors._model.core._inspection import restarts_of
+lazy from actors._model.core._cell import Cell
 
 from ._answers import Refused, parse_limit
 from ._rows import row_of
 from ._tree_index import YieldTimer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
-
-    from ._presenter import Presenter
-    from ._rates import Rates
-    from ._tree_index import FlatTree
+lazy from ._presenter import Presenter
+lazy from ._rates import Rates
+lazy from ._tree_index import FlatTree
 
 SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts", "rate"]
 """`path` is tree order, parents first. The other keys sort in descending order."""

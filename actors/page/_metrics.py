@@ -1,13 +1,13 @@
 """Collect the metrics of every component of a Trio run."""
 
-from __future__ import annotations
-
+from collections.abc import Generator, Iterable
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakSet
 
 import attrs
 import trio
+lazy from prometheus_client.metrics_core import Metric
 
 from actors import ActorMetrics
 from actors._queue_metrics import QueueMetrics
@@ -15,17 +15,11 @@ from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMet
 from lifecycle._metrics._collector import MetricsHandler
 from lifecycle._metrics._discovery import observer_variable
 from lifecycle._metrics._merged import MergedMetrics
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
-
-    from prometheus_client.metrics_core import Metric
-
-    from actors import System
-    from actors._jobs.monitor import JobMetrics
-    from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
-    from lifecycle._metrics._discovery import ComponentKind
-    from transport import HttpPage
+lazy from actors import System
+lazy from actors._jobs.monitor import JobMetrics
+lazy from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
+lazy from lifecycle._metrics._discovery import ComponentKind
+lazy from transport import HttpPage
 
 SAMPLE_INTERVAL = 5.0
 """Seconds between runtime snapshots. Taking them in the background keeps scrapes fast."""

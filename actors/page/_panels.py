@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import attrs
 import trio
 
 from actors._model.core._internals import core_of
 from lifecycle import MetricsUnavailable, Schedule
+lazy from actors import System
+lazy from actors._leader import Candidate
+lazy from actors._model.core._cell import Cell
+lazy from actors.mq import ChannelClient
+lazy from leases import ClaimHolder, LeaseManager
+lazy from lifecycle import Schedules, ServiceLifecycle
+lazy from transport import HttpPage
 
 from ._cached_read import CachedRead
 from ._discovery import components, find_schedules
@@ -27,19 +35,7 @@ from ._tables import (
     tubes_table,
     with_age,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors import System
-    from actors._leader import Candidate
-    from actors._model.core._cell import Cell
-    from actors.mq import ChannelClient
-    from leases import ClaimHolder, LeaseManager
-    from lifecycle import Schedules, ServiceLifecycle
-    from transport import HttpPage
-
-    from ._discovery import PanelActors, PanelName
+lazy from ._discovery import PanelActors, PanelName
 
 TITLES: Final[dict[PanelName, str]] = {
     "jobs": "Jobs",

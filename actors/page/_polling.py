@@ -4,26 +4,20 @@ A WebSocket would bypass an application's HTTP middleware, and a browser cannot 
 polling, each update is authorized on its own, so a revoked login ends the view at once.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Final, final
+from collections.abc import Callable
+from typing import Annotated, Final, final
 
 import attrs
 import msgspec
 import trio
 
 from lifecycle._util._struct import Struct
+lazy from transport import HttpRequest, HttpResponse
 
 from ._answers import json_answer, text_answer
 from ._view import ViewerState, ViewRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from transport import HttpRequest, HttpResponse
-
-    from ._presenter import Presenter
-    from ._sampler import TreeSampler
+lazy from ._presenter import Presenter
+lazy from ._sampler import TreeSampler
 
 VIEWER_TIMEOUT: Final = 5.0
 """Seconds without a request after which a viewer is forgotten."""

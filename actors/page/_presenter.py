@@ -4,11 +4,9 @@ Every response passes through `Presenter.present`. For an unauthorized client, i
 did not mark with `public`, so a new field is hidden by default.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 from weakref import WeakKeyDictionary
 
 import attrs
@@ -19,14 +17,11 @@ from actors._model.core._ended import EndedCell
 from actors._model.core._inspection import awaits_replacement, body_name
 from actors._model.core._internals import core_of
 from lifecycle._util._text import printable
+lazy from actors._model.core._system import System
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path
 from ._tree_index import YieldTimer, filter_text
-
-if TYPE_CHECKING:
-    from actors._model.core._system import System
-
-    from ._tree_index import FlatTree
+lazy from ._tree_index import FlatTree
 
 _SERIAL: Final = re.compile(r"#[0-9]+$")
 """The activation number that ends the name of an entity's actor."""

@@ -4,22 +4,17 @@ Only the server sees every actor, so only it can find the busiest and add up the
 do, because they cover its own interval and can be five seconds old.
 """
 
-from __future__ import annotations
-
 from array import array
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import trio
 
 from actors._model.core._internals import core_of
 from lifecycle._util._environment import id_random
+lazy from actors._model.core._system import System
 
 from ._tree_index import YieldTimer
-
-if TYPE_CHECKING:
-    from actors._model.core._system import System
-
-    from ._tree_index import FlatTree
+lazy from ._tree_index import FlatTree
 
 MAX_MARKS: Final = 8
 """The clients that can measure at one time. The oldest mark is forgotten, so its next response has no rates."""

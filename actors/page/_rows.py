@@ -1,25 +1,20 @@
 """Snapshots of one actor, as a table row or in detail."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable, Iterable
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import trio
 
 from actors._model.core._inspection import cells_of, dump_actor, restarts_of
 from actors._model.mailbox._envelopes import SystemEnvelope
 from lifecycle._util._struct import Struct
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.telemetry._dump import ActorDump
+lazy from lifecycle import Budget
 
 from ._text import public, public_path
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from actors._model.core._cell import Cell
-    from actors._model.telemetry._dump import ActorDump
-    from lifecycle import Budget
 
 MAX_LISTED: Final = 200
 MAX_JOBS: Final = 32

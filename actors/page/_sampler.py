@@ -5,26 +5,22 @@ from __future__ import annotations
 import resource
 import sys
 import time
+from collections.abc import Generator
 from contextlib import contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from actors._model.core._internals import core_of
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system import System
 
 from ._history import ActorHistory, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._system import System
-
-    from ._history import Sample
-    from ._subtrees import SubtreeSums
+lazy from ._history import Sample
+lazy from ._subtrees import SubtreeSums
 
 ACTIVE_INTERVAL: Final = 1.0
 IDLE_INTERVAL: Final = 5.0

@@ -1,21 +1,16 @@
 """The sums that the row of a collapsed actor shows, so that it hides no trouble below it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors._model.core._inspection import awaits_replacement, restarts_of
 from lifecycle._util._struct import Struct
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._recovery import CrashSummary
 
 from ._rows import row_of
 from ._text import public
 from ._tree_index import YieldTimer
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._recovery import CrashSummary
-
-    from ._sampler import TreeSample
+lazy from ._sampler import TreeSample
 
 BATCH_SIZE: Final = 500
 

@@ -3,27 +3,21 @@
 Each table describes its own columns, so the front end needs no component-specific code.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Literal, TypeAlias
 
 from lifecycle._util._struct import Struct, replace
 from lifecycle._util._text import counted
+lazy from actors._leader import Candidate
+lazy from actors.entities import EntitiesSnapshot
+lazy from actors.mq import ChannelSnapshot
+lazy from actors.node import NodeSnapshot
+lazy from actors.tubes._job_store._tube import Tube
+lazy from leases import ClaimHolder, LeaseManagerSnapshot
+lazy from lifecycle import Schedule
 
 from ._text import public
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from actors._leader import Candidate
-    from actors.entities import EntitiesSnapshot
-    from actors.mq import ChannelSnapshot
-    from actors.node import NodeSnapshot
-    from actors.tubes._job_store._tube import Tube
-    from leases import ClaimHolder, LeaseManagerSnapshot
-    from lifecycle import Schedule
-
-    from ._cached_read import CachedRead
+lazy from ._cached_read import CachedRead
 
 MAX_ROWS: Final = 500
 

@@ -1,15 +1,10 @@
 """The admin token that Tenure's own commands generate for a dashboard that was given none."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import tempfile
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self, final
-
-if TYPE_CHECKING:
-    from typing import TextIO
+from typing import Self, TextIO, final
 
 
 @final

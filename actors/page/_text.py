@@ -1,7 +1,5 @@
 """The marker for text that every client may see, and the limits on the length of text."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final, final
 

@@ -3,23 +3,20 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from actors._model.core._inspection import body_name, walk
 from actors._model.core._internals import core_of
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system import System
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._discovery import classify
 from ._text import MAX_NAME, printable_path
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._system import System
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._discovery import PanelActors, PanelName, Role
+lazy from ._discovery import PanelActors, PanelName, Role
 
 TIME_SLICE: Final = 0.001
 """Maximum seconds of work between checkpoints."""

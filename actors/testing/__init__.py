@@ -5,8 +5,6 @@ errors when they close. With pytest and pytest-trio, the fixtures `actor_system`
 `inline_dispatch` are also available.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -3,13 +3,12 @@
 A `FaultPlan` chooses the faults, and an `Injector` applies them by wrapping an actor's handlers or inbox.
 """
 
-from __future__ import annotations
-
 import functools
 import random
 import types
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal, Self, cast, final
+from typing import Any, Literal, Self, cast, final
 
 import attrs
 import trio
@@ -21,15 +20,10 @@ from actors._model.core._handlers import HandlerTable
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_outage
+lazy from actors import Inbox
+lazy from actors._model.core._cell import Cell
 
 from ._errors import InjectedCrash
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors import Inbox
-    from actors._model.core._cell import Cell
-
 
 FaultKind = Literal["crash", "delay", "drop", "duplicate"]
 

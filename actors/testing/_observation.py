@@ -1,8 +1,6 @@
 """The observation of a test system or a simulation, which also notices the assertions that a shutdown skips."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -10,11 +8,9 @@ from _tenure.observation import OBSERVATIONS, Observation
 from actors._model.core._current import CURRENT
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._unseen_failures import UnseenFailures
+lazy from lifecycle._util._allowed_failures import AllowedFailures
 
 from ._source import skipped_assertion
-
-if TYPE_CHECKING:
-    from lifecycle._util._allowed_failures import AllowedFailures
 
 TEST: Final = "test"
 """The name of the simulated host on which the test function runs."""

@@ -1,13 +1,8 @@
 """Load the pytest plugin with `pytest -p actors.testing._plugin`, whether or not its entry point has loaded it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import pytest
 
 from _tenure import pytest_plugin
-
-if TYPE_CHECKING:
-    import pytest
 
 
 def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:

@@ -1,7 +1,5 @@
 """Look at the source of a stack frame, to tell what a test, host or thread is in the middle of."""
 
-from __future__ import annotations
-
 import ast
 import linecache
 import threading
@@ -9,7 +7,8 @@ from collections import ChainMap
 from functools import lru_cache
 from itertools import dropwhile, pairwise
 from traceback import walk_stack, walk_tb
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from types import FrameType
+from typing import Any, Final, NamedTuple
 
 import trio
 
@@ -17,9 +16,6 @@ from lifecycle import leaves
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import is_library, module_of
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 KIT: Final = __name__.rpartition(".")[0]
 IN_FIXTURE: Final = "an await"

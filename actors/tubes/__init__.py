@@ -8,8 +8,6 @@ job store (`_job_store`) and, with a data directory (`_datadir`), a write-ahead 
 (`_frontend`) serves all connections: it parses commands and sends them to the owners in batches.
 """
 
-from __future__ import annotations
-
 TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
 if TYPE_CHECKING:
     from ._client import (

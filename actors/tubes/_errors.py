@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import attrs
 
 from lifecycle._util._error_classes import export_errors
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class TubesError(Exception):

@@ -1,7 +1,5 @@
 """Listening sockets. This module uses only the standard library, so the server can listen before it imports Trio."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

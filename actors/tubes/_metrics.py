@@ -1,10 +1,9 @@
 """Prometheus metrics for a tube server. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, final
 
 import trio
 
@@ -16,17 +15,13 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._recovery_log import RecoveryLog
+lazy from lifecycle._metrics._collector import Sample
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid
 from ._frontend._connection_counters import COUNTED
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-StatsReply: TypeAlias = "dict[str, int | str]"
+type StatsReply = dict[str, int | str]
 
 _log = get_logger("tenure.tubes")
 

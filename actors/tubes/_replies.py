@@ -1,11 +1,7 @@
 """Encoded beanstalk replies. Those that contain `%` are format templates."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from collections.abc import Iterable
+from typing import Final
 
 INSERTED: Final = b"INSERTED %d\r\n"
 RESERVED: Final = b"RESERVED %d %d\r\n%b\r\n"

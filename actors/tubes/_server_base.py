@@ -1,16 +1,14 @@
 """Startup and cleanup that the single-process and multiprocess servers share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
+from typing import ClassVar, Generic, TypeVar
 
 from actors._model.core._actor import Actor
 from lifecycle._metrics._discovery import observed, observer_variable
+lazy from actors._model.core._message import Exit
+lazy from actors._model.supervision._handle import Supervision
+lazy from lifecycle import TaskHandle
 
-if TYPE_CHECKING:
-    from actors._model.core._message import Exit
-    from actors._model.supervision._handle import Supervision
-    from lifecycle import TaskHandle
+lazy from ._metrics import TubeMetrics
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -60,8 +58,6 @@ class ServerBase(Actor[M_contra], Generic[M_contra]):
 
 
 async def _poll_metrics(address: str) -> None:
-    from ._metrics import TubeMetrics
-
     metrics = TubeMetrics(address)
     with observed("tubes", metrics):
         await metrics.run()

@@ -1,7 +1,5 @@
 """Options, run sizes and output shared by the benchmark commands."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -4,8 +4,6 @@ Absolute rates are noisy on a shared machine, so results are medians of per-roun
 garbage collector keeps its default thresholds and runs before each case, so no case inherits another's garbage.
 """
 
-from __future__ import annotations
-
 import gc
 import random
 import statistics

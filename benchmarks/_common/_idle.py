@@ -4,8 +4,6 @@
 per item; `start` and `stop` are the wall and CPU seconds for all N.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import gc

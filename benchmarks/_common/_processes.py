@@ -1,7 +1,5 @@
 """Run benchmark subprocesses that reply in JSON lines, with timeouts and cleanup."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Benchmark figures, their targets, and table and JSON output."""
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Baselines: the closest raw Trio equivalent of each actor operation."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The durable counter workloads that the entity scripts share. It uses only the standard library."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import tempfile

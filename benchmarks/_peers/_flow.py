@@ -9,8 +9,6 @@ Peers import this module, so it uses only the standard library. Each command and
     {"do": "who"}                  reply with the process id
 """
 
-from __future__ import annotations
-
 import json
 import struct
 import sys

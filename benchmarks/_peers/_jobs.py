@@ -9,8 +9,6 @@ line of JSON.
                 `count JOBS` reports the runs, the unfinished jobs, and the median latency of the last JOBS
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

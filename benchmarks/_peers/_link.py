@@ -6,8 +6,6 @@
 Each script subclasses `Link` and calls `main` with its event loop's run function.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

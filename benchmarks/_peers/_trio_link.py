@@ -1,7 +1,5 @@
 """Request and reply matching shared by the Trio link scripts."""
 
-from __future__ import annotations
-
 import sys
 from abc import abstractmethod
 from collections.abc import Callable, Sequence

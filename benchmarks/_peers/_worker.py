@@ -6,8 +6,6 @@
 A case performs about `n` operations inside the given stopwatch, and returns the actual count if it differs.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

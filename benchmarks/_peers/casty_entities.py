@@ -1,7 +1,5 @@
 """A durable counter in casty, on uvloop. With `durable="write"`, each `state.set` waits for its commit."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """casty: a Rust core under asyncio. Actors are addressed by key, and even local messages are serialized."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from importlib.metadata import version

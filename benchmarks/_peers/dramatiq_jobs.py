@@ -3,8 +3,6 @@
 One worker thread is the cheapest for such jobs. It prefetches 1,000, and polls at least every 50 ms.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """gRPC on asyncio: unary calls for requests and one stream for one-way messages. Raw bytes, no protobuf."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator

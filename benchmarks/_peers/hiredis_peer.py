@@ -4,8 +4,6 @@ It uses the blocking client and sends all batches in flight as one pipeline, as 
 less CPU time than a pipeline per batch, whether sequential, in threads or on asyncio. Entries are never deleted.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from itertools import islice

@@ -3,8 +3,6 @@
 One worker thread is the cheapest for such jobs. It polls every `TENURE_BENCH_POLL` seconds while the queue is empty.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from importlib.metadata import version

@@ -4,8 +4,6 @@ Producers are threads that share one storage object, as in a threaded web server
 which is much more often than huey's own consumer does.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor

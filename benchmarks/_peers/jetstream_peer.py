@@ -1,7 +1,5 @@
 """NATS JetStream through `nats-py`: a file-backed stream with one durable consumer. Protocol: see `_flow.py`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -3,8 +3,6 @@
 The loop does not yield while the queue has items, so it is fast but starves other tasks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from importlib.metadata import version

@@ -4,8 +4,6 @@ Each producer task has a connection of its own, because asyncpg's pool runs an e
 blocking producer has one psycopg connection in autocommit mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib.metadata import version
 

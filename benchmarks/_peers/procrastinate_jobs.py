@@ -1,7 +1,5 @@
 """A no-op job in Procrastinate, with uvloop, eight concurrent jobs, and finished jobs deleted; see `_jobs.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib.metadata import version
 

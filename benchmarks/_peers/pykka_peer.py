@@ -1,7 +1,5 @@
 """Pykka: one thread and one `queue.Queue` per actor."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from importlib.metadata import version

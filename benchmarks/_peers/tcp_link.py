@@ -4,8 +4,6 @@ By default a single task pipelines all requests, which is the cheapest option. W
 in flight has its own task, as in the other scripts.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """A durable counter in Tenure, through the public API with default settings."""
 
-from __future__ import annotations
-
 import gc
 import time
 import uuid

@@ -5,8 +5,6 @@ a "process" job, a "limited" one, or one with a key from `KEYS`. With a kind fro
 order in batches.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

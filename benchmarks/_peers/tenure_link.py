@@ -1,7 +1,5 @@
 """Tenure: two nodes that communicate through remote actor references."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib.metadata import version

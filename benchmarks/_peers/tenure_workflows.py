@@ -1,7 +1,5 @@
 """Workflows in Tenure with default settings. Each step is a `JobEnded` turn that enqueues an empty job."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from importlib.metadata import version

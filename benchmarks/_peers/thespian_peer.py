@@ -3,8 +3,6 @@
 `TENURE_BENCH_BASE` selects another base, such as `multiprocTCPBase` (one process per actor, as in production).
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

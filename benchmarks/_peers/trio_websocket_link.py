@@ -1,7 +1,5 @@
 """Unmodified `trio-websocket`, with one `send_message` per message."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib.metadata import version

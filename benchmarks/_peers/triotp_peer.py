@@ -1,7 +1,5 @@
 """triotp: a `gen_server` on Trio. An object replaces the callback module that it expects."""
 
-from __future__ import annotations
-
 from importlib.metadata import version
 from types import SimpleNamespace
 

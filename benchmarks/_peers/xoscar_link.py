@@ -1,7 +1,5 @@
 """xoscar: one pool in each of two processes, with the actor in the server's pool."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sys

@@ -1,7 +1,5 @@
 """xoscar with the client and the actor in one process, its closest equivalent of a local actor."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Every figure is a ratio of two cases that ran interleaved, the median over at least five rounds. See `README.md`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Sequence

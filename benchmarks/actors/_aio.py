@@ -1,7 +1,5 @@
 """A FastAPI endpoint that asks an actor, and one that does not, under uvicorn with 64 keep-alive connections."""
 
-from __future__ import annotations
-
 import contextlib
 import selectors
 import socket

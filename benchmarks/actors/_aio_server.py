@@ -1,7 +1,5 @@
 """The server of the `aio` cases. Its argument is the file descriptor of a listening socket."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 import sys

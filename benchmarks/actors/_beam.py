@@ -1,7 +1,5 @@
 """Erlang baselines, on a single BEAM scheduler to match Trio's single thread."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import shutil

@@ -1,7 +1,5 @@
 """Actor cases that do the same work as the baselines in `_trio_baseline.py`, with all guarantees enabled."""
 
-from __future__ import annotations
-
 import attrs
 import trio
 

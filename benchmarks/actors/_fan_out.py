@@ -1,7 +1,5 @@
 """Cases that show whether the cost of a message grows with the size of a pool, or with the asks that a hub awaits."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

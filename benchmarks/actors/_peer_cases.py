@@ -1,7 +1,5 @@
 """Run the actor cases on other frameworks, each in its own process and environment."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

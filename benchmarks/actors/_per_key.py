@@ -4,8 +4,6 @@ The cases run in child processes, because the garbage collector would charge oth
 `python -m benchmarks.actors._per_key asks KEYS` is a `Worker`, and `... churn KEYS` prints one line of JSON.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import json

@@ -4,8 +4,6 @@ Compares with Trio memory channels, `multiprocessing.Queue`, Redis Streams and N
 servers, and skips cases whose server is not installed. See `README.md`.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import logging

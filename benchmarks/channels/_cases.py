@@ -1,7 +1,5 @@
 """Multiprocess channel cases: message sizes, batch sizes and counts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial

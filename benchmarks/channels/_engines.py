@@ -1,18 +1,14 @@
 """Benchmark adapters for Tenure channels and for Redis Streams through `coredis`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Final, Protocol, cast
+from typing import Any, Final, Protocol, cast
 
 from actors.mq import Outgoing, open_channels
 from benchmarks._peers._flow import Job
 from leases import StoreLimits
-
-if TYPE_CHECKING:
-    from actors.mq import ChannelClient
+lazy from actors.mq import ChannelClient
 
 Put = Callable[[list[bytes]], Awaitable[object]]
 """Puts a batch and returns when it is durable."""

@@ -4,8 +4,6 @@ Two consumer processes share a channel on etcd. One never acknowledges and is th
 time until its last unacknowledged message reaches the other.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -3,8 +3,6 @@
 On both sides a put returns after an fsync, and the consumer waits until its acks are fsynced before it fetches again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from benchmarks._common._harness import CaseFailed, Results, interleave

@@ -1,7 +1,5 @@
 """Run a NATS JetStream server from the peer's virtual environment."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 It runs as a separate worker so that the forked processes stay small.
 """
 
-from __future__ import annotations
-
 import platform
 from functools import partial
 from multiprocessing import get_context

@@ -4,8 +4,6 @@
 end of input.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """Message sizes and producer-to-consumer shapes shared by the channel cases."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SIZES: Final = {"100B": 100, "1K": 1024, "64K": 64 * 1024, "1M": 1024**2}

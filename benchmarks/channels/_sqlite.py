@@ -1,7 +1,5 @@
 """Channels on `sqlite:` against huey's SQLite storage. Both fsync a job before its put returns."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Absolute rates and the throughput table of the channel benchmarks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
 

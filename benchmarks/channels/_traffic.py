@@ -1,7 +1,5 @@
 """Drive traffic between producer and consumer processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """A killable producer or consumer process. See `_peers/_flow.py` for its control protocol."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -3,8 +3,6 @@
 Against plain Trio and asyncio servers on loopback, by the CPU time of the server's process. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Drive each server with blocking sockets, and measure the CPU time and the memory of the server's process."""
 
-from __future__ import annotations
-
 import resource
 import socket
 import sys

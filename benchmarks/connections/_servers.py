@@ -7,8 +7,6 @@ also has timeouts and a graceful shutdown. The library `tuned` is Tenure with a 
 The process answers each line on its standard input with a line of JSON, and exits at the end of that input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -4,8 +4,6 @@ No server compresses. In the mode `chat`, trio-websocket has a bounded queue for
 `broadcast`, which is its fastest way, and limits a slow client only by its ping timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from contextlib import suppress

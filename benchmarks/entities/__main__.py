@@ -3,8 +3,6 @@
 It compares the CPU time of client and database together, and needs Linux. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The databases, worker processes and cases of the entity benchmarks."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

@@ -3,8 +3,6 @@
 With `subscribe COUNT MESSAGES` as its arguments, it is the second process of a topic's case.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

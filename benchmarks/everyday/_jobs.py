@@ -1,7 +1,5 @@
 """Storing and listing jobs without a running app, against a table in `sqlite3`. The size is the number of jobs."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import sqlite3

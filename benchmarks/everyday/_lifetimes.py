@@ -1,7 +1,5 @@
 """Starting and stopping actors, against asyncio's tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack

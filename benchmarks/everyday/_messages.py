@@ -1,7 +1,5 @@
 """Requests and one-way messages, against asyncio's queues."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

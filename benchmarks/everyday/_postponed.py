@@ -1,7 +1,5 @@
 """Messages that are handled later, through timers and the stash, against `loop.call_later` and a list."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

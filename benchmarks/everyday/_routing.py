@@ -1,7 +1,5 @@
 """Messages that go to one of several actors or to all of them, against dictionaries, lists and `gather`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from functools import partial

@@ -1,7 +1,5 @@
 """The database of the plain alternatives."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

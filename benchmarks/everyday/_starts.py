@@ -1,7 +1,5 @@
 """Whole programs that do almost nothing, so that their start dominates. The CPU time is that of all their processes."""
 
-from __future__ import annotations
-
 import resource
 import shutil
 import subprocess

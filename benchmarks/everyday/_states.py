@@ -1,7 +1,5 @@
 """Durable states in files and entities, against JSON. The size of these uses is the bytes of JSON that they store."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The actor of most uses, which adds up numbers: as a class, as a function, and as a bare asyncio task."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Blocking calls in a thread pool, against `asyncio.to_thread`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """One use with its two implementations, and the event loops on which those run."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator

@@ -3,8 +3,6 @@
 It compares the CPU time of clients and servers together, and needs Linux. See `README.md`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

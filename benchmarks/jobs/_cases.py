@@ -1,7 +1,5 @@
 """The libraries, their stores, and the cases of the job benchmark."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections.abc import Callable, Iterator

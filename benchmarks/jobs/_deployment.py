@@ -1,7 +1,5 @@
 """The fresh processes and the empty store of one run."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

@@ -1,7 +1,5 @@
 """The app whose dashboard `_operators` measures."""
 
-from __future__ import annotations
-
 from actors import Backoff
 from actors.app import App
 

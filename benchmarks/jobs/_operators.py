@@ -1,7 +1,5 @@
 """The cost of look-ups, pages, searches, actions, an open dashboard and scrapes in a large store."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

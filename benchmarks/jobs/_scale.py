@@ -1,7 +1,5 @@
 """How Tenure's costs change with many waiting jobs, many job types, an open snapshot and a long history."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

@@ -3,8 +3,6 @@
 Each is the only statement of its transaction. No worker runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing
@@ -22,7 +20,7 @@ from benchmarks.jobs._deployment import Library
 from tests._postgres import sql
 
 Write: TypeAlias = Callable[[str], Awaitable[None]]
-OptionalJob: TypeAlias = "Job[[str], None] | None"
+type OptionalJob = Job[[str], None] | None
 
 _INSERT: Final = "INSERT INTO orders (note) VALUES ({}) RETURNING id"
 _WARM_UP: Final = 50

@@ -1,7 +1,5 @@
 """The workloads on which libraries are compared."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

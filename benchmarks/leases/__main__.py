@@ -4,8 +4,6 @@ Compares with unmodified etcd3-py and with the documented time limits. Runs on t
 if one is installed. See `README.md`.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Latency distributions, and figures that are derived from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from math import ceil
 

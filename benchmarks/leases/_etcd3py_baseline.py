@@ -3,8 +3,6 @@
 It runs in a separate process, isolated from Tenure.
 """
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache

@@ -4,8 +4,6 @@
 register and release all handles (`wall`, `cpu`), and renewals per lease and interval (`renewals`).
 """
 
-from __future__ import annotations
-
 import json
 import random
 import sys

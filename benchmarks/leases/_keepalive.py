@@ -4,8 +4,6 @@ This covers the full path: handles, registry, deadlines and the default transpor
 leases and not on the interval, so the interval is shortened to 0.2 seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from functools import partial

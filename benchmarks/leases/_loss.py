@@ -1,7 +1,5 @@
 """Measure how promptly lease loss is reported when the store is unreachable."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

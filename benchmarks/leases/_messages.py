@@ -1,7 +1,5 @@
 """The cost of a commit and of a watch notification on the embedded store."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

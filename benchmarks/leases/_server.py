@@ -3,8 +3,6 @@
 `python -m benchmarks.leases._server` starts etcd, prints its URL and process id, and stops it at end of input.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -4,8 +4,6 @@
 to `hold` with the acquisition times once it holds them all.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Compare the client CPU cost of the two etcd transports."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Runtime cases and their raw Trio baselines."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from functools import partial

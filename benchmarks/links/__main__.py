@@ -4,8 +4,6 @@ Against raw Trio TCP, plain `trio-websocket`, `xoscar` and gRPC, by the CPU time
 Linux. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack

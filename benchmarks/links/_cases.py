@@ -1,7 +1,5 @@
 """The workloads and transports of the link benchmarks."""
 
-from __future__ import annotations
-
 import functools
 import os
 import sys

@@ -1,7 +1,5 @@
 """The cost and latency table of the link benchmarks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from benchmarks._common._harness import Results

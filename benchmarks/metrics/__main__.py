@@ -3,8 +3,6 @@
 Ratios of cases that ran interleaved, the median over at least five rounds. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Final

@@ -1,10 +1,9 @@
 """Scrapes of programs with few and with many actors."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 import trio.testing
@@ -12,11 +11,7 @@ import trio.testing
 from actors import ActorMetrics, Inbox, open_system
 from benchmarks._common._harness import Case, Stopwatch, trio_case
 from lifecycle import DiagnosticsSampler, RuntimeMetrics, metrics_page
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors import System
+lazy from actors import System
 
 #: Number of distinct actor classes.
 CLASSES = 20

@@ -3,8 +3,6 @@
 The workload is 2,000 messages per second across 10,000 actors. See `README.md`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Drive headless Chromium through the DevTools protocol, for benchmarks and tests."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

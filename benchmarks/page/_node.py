@@ -4,8 +4,6 @@ It replies in JSON to `LOAD MESSAGES` with the CPU time for that many messages, 
 address.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import random

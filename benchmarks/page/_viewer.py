@@ -1,7 +1,5 @@
 """Dashboard clients: a minimal viewer, and a browser that records frame times."""
 
-from __future__ import annotations
-
 import json
 import statistics
 from collections.abc import AsyncGenerator, Callable, Mapping

@@ -3,8 +3,6 @@
 Each sample is a new program with a new pool. See `README.md`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

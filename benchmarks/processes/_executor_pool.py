@@ -1,7 +1,5 @@
 """Measure one load on a `ProcessPoolExecutor`. With `spawn`, its workers are new interpreters, like Tenure's."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import sys

@@ -1,7 +1,5 @@
 """What the programs of the two pools share. Their workers import it too, so it imports little."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Sequence

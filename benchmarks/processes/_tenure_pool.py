@@ -1,7 +1,5 @@
 """Measure one load on a pool of `in_process` actors."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

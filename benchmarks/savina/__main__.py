@@ -3,8 +3,6 @@
 Every figure is a ratio of cases that ran interleaved, the median over at least five rounds. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Turn the workloads' actor classes into the other two kinds of actor, so that all kinds do the same work."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import cache, reduce
 from inspect import iscoroutinefunction

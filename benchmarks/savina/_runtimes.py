@@ -1,7 +1,5 @@
 """Run a workload on Tenure or on a Python peer, which has one queue and one task or thread per actor."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Coroutine

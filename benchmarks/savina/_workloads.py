@@ -1,7 +1,5 @@
 """The workloads, as Tenure actors with default settings. The Python peers run the same handlers."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 Measures server CPU time (Linux only). A Trio echo server and raw disk writes are further baselines. See `README.md`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The workloads and server command lines of the tube benchmarks."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ A *cycle* is the put, reserve and delete of one job. Each write pipelines `depth
 real client needs the job ids from earlier replies.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Generator, Sequence

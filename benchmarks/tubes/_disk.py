@@ -1,7 +1,5 @@
 """Raw disk baseline: one write and one fdatasync per group of records."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from typing import Final

@@ -1,7 +1,5 @@
 """`python -m benchmarks.tubes._echo PORT`: a minimal Trio echo server, as a baseline."""
 
-from __future__ import annotations
-
 import sys
 
 import trio

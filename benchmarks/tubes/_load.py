@@ -4,8 +4,6 @@
 workload in `LOADS`. The server is pinned to the first CPU and the clients to the last.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Run a server as a subprocess and read its CPU and memory usage from the kernel."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

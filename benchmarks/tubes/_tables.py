@@ -1,7 +1,5 @@
 """Memory ratios and the per-command cost table of the tube benchmarks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import attrs

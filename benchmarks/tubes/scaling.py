@@ -3,11 +3,9 @@
 Runs in process on the sans-I/O job store. Exits with status 1 if a cost per job grows more than fourfold.
 """
 
-from __future__ import annotations
-
 import sys
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._job_store._executor import CommandExecutor
@@ -15,9 +13,6 @@ from actors.tubes._job_store._large_kick import LargeKick
 from actors.tubes._job_store._store import TubeStore
 from actors.tubes._job_store._tube import ClientState
 from transport import _beanstalk as commands
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 
 def steps(jobs: int) -> Iterator[str]:

@@ -1,13 +1,10 @@
 """Sphinx extension that generates the API reference and links the manual's text to it."""
 
-from __future__ import annotations
+from typing import Any
 
-from typing import TYPE_CHECKING, Any
+lazy from sphinx.application import Sphinx
 
 from . import _docstrings, _links, _pages
-
-if TYPE_CHECKING:
-    from sphinx.application import Sphinx
 
 
 def setup(app: Sphinx) -> dict[str, Any]:

@@ -1,17 +1,13 @@
 """Adapt the docstrings and signatures that autodoc reads."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, get_origin
+from typing import get_origin
 
 from sphinx.ext.napoleon import Config
 from sphinx.ext.napoleon.docstring import GoogleDocstring
+lazy from sphinx.application import Sphinx
 
 from tools.internal_names import INTERNAL_CONSTRUCTORS
-
-if TYPE_CHECKING:
-    from sphinx.application import Sphinx
 
 PLURAL = re.compile(r"(`[^`\n]+`)(\w?)")
 FUNCTION = re.compile(r"<(?:built-in )?(?:function|class|method) '?(?:[\w.]+\.)?(\w+)'?[^>]*>")

@@ -1,21 +1,16 @@
 """Link names in the manual and in docstrings to their reference entries. `_names` has the rule."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
-from typing import TYPE_CHECKING
 
 from docutils import nodes
 from sphinx import addnodes
 from sphinx.domains.python import PyXRefRole
 from sphinx.util.nodes import make_refnode
+lazy from sphinx.application import Sphinx
+lazy from sphinx.environment import BuildEnvironment
 
 from ._names import Names, own_names
-
-if TYPE_CHECKING:
-    from sphinx.application import Sphinx
-    from sphinx.environment import BuildEnvironment
 
 NAME = re.compile(r"[A-Za-z_][\w.]*(\(\))?")
 COMPARISONS = "howto/migration/"

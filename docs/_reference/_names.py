@@ -14,21 +14,17 @@ A wrong link misleads more than a missing one, so code is linked only if it can 
 * The page's own programs do not define the name, or import it from another package.
 """
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import re
 from collections import defaultdict
+from collections.abc import Collection
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from tools.api_index import PACKAGES, everyday_names, public_modules, public_names
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
 
 VARIABLES: Final = {
     "app": ("App",),

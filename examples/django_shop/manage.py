@@ -1,7 +1,5 @@
 """Run Django's commands for this project."""
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """The shop's HTTP endpoints. `uvicorn examples.shop.api:api` also runs the app in each worker process."""
 
-from __future__ import annotations
-
 import logging
 from typing import Annotated
 from uuid import UUID

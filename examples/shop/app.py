@@ -1,7 +1,5 @@
 """The shop's job, cron schedule and entities. `tenure run examples.shop.app:app` runs them without HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os

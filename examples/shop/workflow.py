@@ -3,8 +3,6 @@
 The jobs stand in for other services. A crash can repeat a job, so real calls need the order's ID as an idempotency key.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from typing import Literal

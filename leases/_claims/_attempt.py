@@ -1,10 +1,8 @@
 """The store operations of one contender: join the wait queue, wait, publish and leave."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
-from typing import TYPE_CHECKING
+lazy from collections import deque
 
 import trio
 
@@ -25,6 +23,13 @@ from leases._store._transaction import Compare, Delete, Get, List, Put
 from leases._store._values import KeyValue
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import VIRTUAL_PROCESS, new_random
+lazy from leases._keepalive._cleanup import CleanupQueue
+lazy from leases._keepalive._handle import LeaseHandle
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases._store._transaction import Answer
+lazy from leases._watch._hub import WatchHub
+lazy from leases._watch._view import PrefixView
+lazy from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._wait_queue import (
     AtHead,
@@ -38,19 +43,7 @@ from ._wait_queue import (
     key_of,
     prefix_of,
 )
-
-if TYPE_CHECKING:
-    from collections import deque
-
-    from leases._keepalive._cleanup import CleanupQueue
-    from leases._keepalive._handle import LeaseHandle
-    from leases._store._protocol import CoordinationStore
-    from leases._store._transaction import Answer
-    from leases._watch._hub import WatchHub
-    from leases._watch._view import PrefixView
-    from lifecycle._util._rate_limited_log import RateLimitedLog
-
-    from ._wait_queue import ClaimLossReason, Contender
+lazy from ._wait_queue import ClaimLossReason, Contender
 
 RELEASE_TIMEOUT = 1.0
 """Timeout in seconds for deleting a claim's key and revoking its lease."""

@@ -1,29 +1,21 @@
 """Leader election."""
 
-from __future__ import annotations
-
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import attrs
 
 from lifecycle._util._durations import to_optional_whole_seconds
+lazy from leases._keepalive._handle import LeaseHandle
+lazy from leases._keepalive._manager import LeaseManager
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases._watch._hub import WatchHub
+lazy from leases._watch._view import PrefixView
 
 from ._claim import Claim
 from ._wait_queue import ClaimRecord, contenders, prefix_of
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from leases._keepalive._handle import LeaseHandle
-    from leases._keepalive._manager import LeaseManager
-    from leases._store._protocol import CoordinationStore
-    from leases._watch._hub import WatchHub
-    from leases._watch._view import PrefixView
-
-    from ._held import HeldClaim
+lazy from ._held import HeldClaim
 
 
 @attrs.frozen

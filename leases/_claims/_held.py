@@ -1,17 +1,12 @@
 """The handle of an acquired claim."""
 
-from __future__ import annotations
+from collections.abc import Awaitable, Callable
 
-from typing import TYPE_CHECKING
+lazy import trio
 
 from leases._store._transaction import Compare
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    import trio
-
-    from ._attempt import Attempt
+lazy from ._attempt import Attempt
 
 
 class HeldClaim:

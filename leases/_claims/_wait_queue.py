@@ -5,20 +5,15 @@ value. The key's creation revision is both its position and its fencing token, a
 only increase, so the first contender stays first until its key is deleted.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Iterable, Mapping
+from typing import Literal
 
 import attrs
 
 from leases._errors import NewerFormat
 from lifecycle._util._environment import id_random
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from leases._store._values import KeyValue
+lazy from leases._store._values import KeyValue
 
 _LEASE = re.compile(r"[0-9a-f]{16}")
 

@@ -1,9 +1,8 @@
 """An allocator that reserves blocks of unique IDs from a counter in the store."""
 
-from __future__ import annotations
-
 from random import Random
-from typing import TYPE_CHECKING, Final
+from types import TracebackType
+from typing import Final, Self
 
 import attrs
 import trio
@@ -17,18 +16,12 @@ from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._validation import is_integer
+lazy from leases._store._protocol import CoordinationStore
 
 from ._block import AllocatorState, CachedIds
 from ._counter import MAX_ID, CounterLocation, counter_key
-
-if TYPE_CHECKING:
-    from types import TracebackType
-    from typing import Self
-
-    from leases._store._protocol import CoordinationStore
-
-    from ._block import IdBlock, IdReservation, IdRewind
-    from ._cache import BlockCache
+lazy from ._block import IdBlock, IdReservation, IdRewind
+lazy from ._cache import BlockCache
 
 MAX_IDS: Final = 65_536
 """Maximum IDs per reservation or `take` call."""

@@ -1,20 +1,15 @@
 """Sans-I/O state of an ID allocator: its current block and its knowledge of the counter."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
 
 from leases._errors import StoreError
 from leases._store._transaction import Compare
+lazy from leases._store._values import KeyValue
 
 from ._counter import MAX_ID, MAX_NONCES, IdCounter, new_nonce
-
-if TYPE_CHECKING:
-    from leases._store._values import KeyValue
-
-    from ._counter import CounterLocation
+lazy from ._counter import CounterLocation
 
 RewindReason = Literal["gone", "lower", "forgotten"]
 """The way a counter rewind was detected; see `IdRewind`."""

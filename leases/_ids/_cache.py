@@ -1,11 +1,9 @@
 """A file cache of unused IDs, shared by the processes on one machine."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection
 from datetime import timedelta
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -13,17 +11,12 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import new_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._thread_limit import on_thread_limit
+lazy from lifecycle import DirectoryInUse, FileLayer, LifecycleError, LocalFiles, sweep_temporaries
 
 from ._block import CachedIds
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from lifecycle import FileLayer
-
-    from ._block import IdBlock
-    from ._counter import CounterLocation
-
+lazy from ._block import IdBlock
+lazy from ._cache_file import cache_path, read_cache, write_cache
+lazy from ._counter import CounterLocation
 
 _LOCK_RETRY_DELAYS = (0.002, 0.02)
 
@@ -76,23 +69,16 @@ class BlockCache:
 
     def path(self, store: str, key: str) -> Path:
         """Return the cache file for the counter `key` in the store whose UID is `store`."""
-        from ._cache_file import cache_path
-
         return cache_path(self._directory, store, key)
 
     # Called by the allocator
 
     async def read(self, place: CounterLocation) -> CachedIds:
         """Return a counter's cached state, which is empty if it cannot be read. This is a checkpoint."""
-        from ._cache_file import read_cache
-
         return await self._use(lambda layer: read_cache(layer, self._directory, place)) or CachedIds()
 
     async def keep(self, place: CounterLocation, kept: CachedIds, spent: Collection[IdBlock] = ()) -> None:
         """Try to merge `kept` into the cache and remove the `spent` blocks. A cancelled call has no effect."""
-        from lifecycle import sweep_temporaries
-
-        from ._cache_file import write_cache
 
         def write(layer: FileLayer) -> None:
             if not self._swept:  # Remove temporary files left by crashed writers.
@@ -103,8 +89,6 @@ class BlockCache:
         await self._use(write)
 
     async def _use[T](self, work: Callable[[FileLayer], T]) -> T | None:
-        from lifecycle import DirectoryInUse, LifecycleError, LocalFiles
-
         layer = self._layer or LocalFiles()
         give_up = trio.current_time() + self._lock_timeout
         while True:

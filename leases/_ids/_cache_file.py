@@ -1,9 +1,9 @@
 """Blocking I/O for ID cache files. Imported on first use to keep startup fast."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING, Annotated, Final
+from collections.abc import Collection
+from typing import Annotated, Final
+lazy from pathlib import Path
 
 import msgspec
 
@@ -17,16 +17,11 @@ from lifecycle import (
     seal_envelope,
 )
 from lifecycle._util._logs import get_logger
+lazy from lifecycle import FileLayer
 
 from .._store._uid import former_uid
 from ._block import CachedIds, IdBlock
 from ._counter import CounterLocation
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from pathlib import Path
-
-    from lifecycle import FileLayer
 
 _log = get_logger("tenure.leases.ids")
 

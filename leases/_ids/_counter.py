@@ -7,18 +7,14 @@ that the store knows the reservation, which resolves lost replies and validates 
 no value repeats. A bare decimal number is also valid, so that operators can set a counter.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
 from leases._errors import ArgumentRefused, IdCounterBound, NewerFormat, counter_damaged
 from lifecycle._util._environment import id_random
-
-if TYPE_CHECKING:
-    from leases._store._values import KeyValue
+lazy from leases._store._values import KeyValue
 
 COUNTER_FORMAT: Final = 1
 """The format version that is written, and the newest that can be read."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
@@ -11,10 +11,8 @@ import trio
 from leases._errors import LeasesError, StoreClosed
 from leases._store._transaction import Delete
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from leases._store._protocol import CoordinationStore, LeaseStore
-    from leases._store._transaction import Compare
+lazy from leases._store._protocol import CoordinationStore, LeaseStore
+lazy from leases._store._transaction import Compare
 
 _log = get_logger("tenure.leases.leftovers")
 

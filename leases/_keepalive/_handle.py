@@ -1,9 +1,9 @@
 """Lease handles and the cancel scopes tied to them."""
 
-from __future__ import annotations
-
 import weakref
-from typing import TYPE_CHECKING, Self, final
+from collections.abc import Callable
+from types import TracebackType
+from typing import Self, final
 
 import trio
 
@@ -11,14 +11,9 @@ from leases._errors import ArgumentRefused, LeaseLost, LeaseReleased
 from lifecycle._util._callables import synchronous
 
 from ._registry_entry import call_safely
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import TracebackType
-
-    from ._loop import LeaseClock
-    from ._registry import Registry
-    from ._registry_entry import HandleState, LossReason
+lazy from ._loop import LeaseClock
+lazy from ._registry import Registry
+lazy from ._registry_entry import HandleState, LossReason
 
 
 @final

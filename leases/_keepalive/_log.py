@@ -1,16 +1,13 @@
 """The log lines of a lease manager."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._rate_limited_log import INTERVAL, RateLimitedLog
 
-if TYPE_CHECKING:
-    from ._registry_entry import LeaseEntry, LossReason, Renewal
+lazy from ._registry_entry import LeaseEntry, LossReason, Renewal
 
 MAX_PURPOSES: Final = 16
 """Lost leases with different purposes that get their own warnings in one `INTERVAL`. An outage can end thousands."""

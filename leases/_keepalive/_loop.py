@@ -1,20 +1,16 @@
 """The task that sends renewals and detects expired leases."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Mapping
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from leases._errors import StoreUnavailable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from ._log import KeepaliveLog
-    from ._registry import Registry
-    from ._registry_entry import Renewal
+lazy from ._log import KeepaliveLog
+lazy from ._registry import Registry
+lazy from ._registry_entry import Renewal
 
 _NO_REPLIES: Mapping[int, float] = {}
 

@@ -3,13 +3,11 @@
 Registration verifies a lease with an initial renewal, the probe.
 """
 
-from __future__ import annotations
-
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from random import Random
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
@@ -28,6 +26,8 @@ from leases._store._validation import check_lease_id, check_ttl
 from lifecycle._metrics._discovery import observed
 from lifecycle._util._durations import to_whole_seconds
 from lifecycle._util._environment import id_random, new_random
+lazy from leases._store._protocol import LeaseBackend, LeaseStore
+lazy from leases._store._values import LeaseGrant
 
 from ._cleanup import CleanupQueue
 from ._handle import LeaseHandle
@@ -36,16 +36,9 @@ from ._loop import LeaseClock, RenewalLoop
 from ._registry import Registry
 from ._settings import KeepaliveSettings
 from ._suspend_clock import SuspendMeter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from leases._store._protocol import LeaseBackend, LeaseStore
-    from leases._store._values import LeaseGrant
-
-    from ._registry_entry import HandleState, LeaseEntry, LossReason
-    from ._settings import RenewalTiming
-    from ._snapshot import LeaseManagerSnapshot
+lazy from ._registry_entry import HandleState, LeaseEntry, LossReason
+lazy from ._settings import RenewalTiming
+lazy from ._snapshot import LeaseManagerSnapshot
 
 MAX_ID_ATTEMPTS = 3
 PROBE_ATTEMPTS = 3

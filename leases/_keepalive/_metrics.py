@@ -1,18 +1,13 @@
 """Prometheus metrics for a lease manager. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator
+from typing import Final, final
 
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
+lazy from lifecycle._metrics._collector import Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-    from ._manager import LeaseManager
+lazy from ._manager import LeaseManager
 
 _MANAGER: Final = {"manager": NAMES}
 

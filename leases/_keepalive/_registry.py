@@ -24,27 +24,21 @@ Rejected:
   store that is already failing.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Callable, Mapping
 from heapq import nsmallest
 from math import inf, isnan
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from random import Random
 
 from leases._errors import LeasesError, StoreBusy, StoreUnavailable, TtlMismatch
+lazy from leases._store._protocol import LeaseBackend
 
 from ._registry_entry import BackendState, HandleState, LeaseEntry, Renewal
 from ._settings import MIN_RETRY_DELAY, RenewalTiming
 from ._snapshot import MAX_LABELS, KeptBackend, KeptLease, LeaseManagerSnapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from random import Random
-
-    from leases._store._protocol import LeaseBackend
-
-    from ._registry_entry import LossReason
-    from ._settings import KeepaliveSettings
+lazy from ._registry_entry import LossReason
+lazy from ._settings import KeepaliveSettings
 
 TIMER_TOLERANCE = 1e-6
 """Tolerance in seconds for timers that fire early because of rounding."""

@@ -5,20 +5,17 @@ The heaps are by renewal time and by deadline. Deletion is lazy, so a heap may h
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
 
 from leases._errors import StoreClosed
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from leases._store._protocol import LeaseBackend
+lazy from leases._store._protocol import LeaseBackend
 
 _log = get_logger("tenure.leases.registry")
 

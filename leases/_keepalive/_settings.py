@@ -1,9 +1,7 @@
 """The settings for lease renewal, and the timing policy that is computed from them."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
+lazy from random import Random
 
 import attrs
 
@@ -11,9 +9,6 @@ from leases._errors import ArgumentRefused
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-if TYPE_CHECKING:
-    from random import Random
 
 MIN_RETRY_DELAY = 0.05
 """Lower bound, in seconds, on the backoff cap for short TTLs."""

@@ -1,7 +1,5 @@
 """Diagnostic snapshots of a lease manager."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import attrs

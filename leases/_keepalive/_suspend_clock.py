@@ -1,7 +1,5 @@
 """Measurement of system suspend time, which counts against leases but not on Trio's clock."""
 
-from __future__ import annotations
-
 import sys
 import time
 from typing import final

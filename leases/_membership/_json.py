@@ -1,7 +1,5 @@
 """The JSON schema of member records. Imported on first use."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import msgspec

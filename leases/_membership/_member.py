@@ -1,17 +1,16 @@
 """Member records and their stored format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
+lazy import msgspec
 
 from leases._errors import ArgumentRefused, NewerFormat, RecordDamaged, ValueTooLarge
+lazy from leases._store._values import KeyValue
 
-if TYPE_CHECKING:
-    from leases._store._values import KeyValue
+lazy from ._json import MemberJson, MemberJsonHeader
 
 MEMBER_FORMAT: Final = 1
 """The format version that is written, and the newest that can be read."""
@@ -106,8 +105,6 @@ def member_key(cluster: str, name: str, lease: int) -> str:
 
 def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
     """Serialize a member record. `mark` is a nonce that readers ignore. Raises `ValueTooLarge` above `MEMBER_LIMIT`."""
-    import msgspec
-
     record = {
         "format": MEMBER_FORMAT,
         "name": info.name,
@@ -125,10 +122,6 @@ def pack_member(key: str, info: MemberInfo, *, mark: str = "") -> bytes:
 
 def unpack_member(store: str, cluster: str, item: KeyValue) -> Member:
     """Parse a member record, ignoring unknown fields. Raises `NewerFormat` or `RecordDamaged`."""
-    import msgspec
-
-    from ._json import MemberJson, MemberJsonHeader
-
     try:
         found = msgspec.json.decode(item.value, type=MemberJsonHeader).format
         if found > MEMBER_FORMAT:

@@ -3,12 +3,9 @@
 The sans-I/O `Roster` translates key changes into membership events, and `Members` delivers them.
 """
 
-from __future__ import annotations
-
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager
 from types import MappingProxyType
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -16,15 +13,11 @@ from leases._errors import NewerFormat, RecordDamaged
 from leases._store._values import Changed
 from leases._watch._view import ChangeQueue, Resynced
 from lifecycle._util._rate_limited_log import RateLimitedLog
+lazy from leases._store._values import Change, KeyValue
+lazy from leases._watch._hub import WatchHub
+lazy from leases._watch._view import PrefixView
 
 from ._member import Member, cluster_prefix, unpack_member
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
-
-    from leases._store._values import Change, KeyValue
-    from leases._watch._hub import WatchHub
-    from leases._watch._view import PrefixView
 
 
 @attrs.frozen

@@ -3,13 +3,11 @@
 Creating the record is safe to retry after a lost reply.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from itertools import count
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -31,18 +29,14 @@ from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
 from lifecycle._util._shielded_cleanup import shielded_cleanup
+lazy from leases._keepalive._cleanup import CleanupQueue
+lazy from leases._keepalive._handle import LeaseHandle
+lazy from leases._keepalive._manager import LeaseManager
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases._watch._hub import WatchHub
+lazy from leases._watch._view import PrefixView
 
 from ._member import Member, MemberInfo, cluster_prefix, member_key, pack_member
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable, Mapping
-
-    from leases._keepalive._cleanup import CleanupQueue
-    from leases._keepalive._handle import LeaseHandle
-    from leases._keepalive._manager import LeaseManager
-    from leases._store._protocol import CoordinationStore
-    from leases._watch._hub import WatchHub
-    from leases._watch._view import PrefixView
 
 _log = get_logger("tenure.leases.membership")
 

@@ -1,11 +1,9 @@
 """TCP and TLS connection setup."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import attrs
 import trio
@@ -16,9 +14,7 @@ from lifecycle._util._tls import describe_tls_failure
 
 from .._errors import CertificateRefused, NotSent
 from ._endpoint import TlsFiles
-
-if TYPE_CHECKING:
-    from ._endpoint import Endpoint
+lazy from ._endpoint import Endpoint
 
 
 class _KeyIsEncrypted(Exception):

@@ -1,7 +1,5 @@
 """Server addresses and TLS settings."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -1,17 +1,12 @@
 """Limits concurrent calls to a server without charging the wait to their timeouts."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
 from .._errors import OutcomeUnknown, StoreError, StoreUnavailable
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
 
 
 class CallLimiter:

@@ -1,10 +1,8 @@
 """The syntax that all store URLs share: `scheme://[user@]host:port,host:port/path?option=value&...`."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Collection, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl, unquote
 
 from lifecycle._util._address import split_host_port
@@ -14,9 +12,6 @@ from lifecycle._util._redact import has_password_option, redact
 from .._errors import StoreUrlInvalid
 from ._credentials import Credentials
 from ._endpoint import Endpoint, TlsFiles
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
 
 _COMMON_OPTIONS = ("ca", "cert", "key", "password-file", "password-env", "timeout")
 _HOST = re.compile(r"(?:\[[0-9a-fA-F:.]+\]|(?P<name>[^\[\]:@/?#\s,]+))(?::(?P<port>[0-9]{1,5}))?")

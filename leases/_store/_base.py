@@ -1,21 +1,16 @@
 """Store operations that all backends implement as transactions."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Sequence
+from typing import Literal
 
 from leases._errors import CompareFailed, KeyExists, invalid_transaction
 
 from ._transaction import Compare, Delete, DeletePrefix, List, Put
 from ._validation import check_binding, check_key, check_prefix, check_revision, check_value
 from ._values import Page
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from ._transaction import Action, Answer, Get, TransactionResult
-    from ._values import StoreLimits
+lazy from ._transaction import Action, Answer, Get, TransactionResult
+lazy from ._values import StoreLimits
 
 TransactionCall = Literal["put", "create", "delete", "delete_prefix", "count", "transact", "commit"]
 """The names of the store operations that are transactions."""

@@ -1,26 +1,20 @@
 """Shared code for the payload stores that keep their values in a coordination store or in its database."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Final, Protocol, runtime_checkable
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, Protocol, runtime_checkable
 
 import attrs
 import trio
 
 from leases._errors import NewerFormat, RecordDamaged, StoreClosed
+lazy from leases.payload import Parts
+lazy from leases.payload._store import PayloadStore
 
 from ._payload_frame import FORMAT, UnreadablePayload, decode_frame
 from ._payload_validation import check_values, freeze_parts
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from leases.payload import Parts
-    from leases.payload._store import PayloadStore
-
-    from ._protocol import LeaseStore
-    from ._values import LeaseGrant, LeaseInfo, StoreLimits
+lazy from ._protocol import LeaseStore
+lazy from ._values import LeaseGrant, LeaseInfo, StoreLimits
 
 PUT_BYTES: Final = 16 * 1024**2
 """Bytes per transaction, unless one value is larger."""

@@ -5,17 +5,15 @@ The borrower shares the store's connections, so it holds nothing, and works for 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
+lazy from pathlib import Path
 
-if TYPE_CHECKING:
-    from pathlib import Path
+lazy from leases.memory._network import SimulatedNetwork
+lazy from leases.postgres._session import Session
+lazy from leases.sqlite._store import SqliteStore
+lazy from lifecycle._util._environment import StoreConnection
 
-    from leases.memory._network import SimulatedNetwork
-    from leases.postgres._session import Session
-    from leases.sqlite._store import SqliteStore
-    from lifecycle._util._environment import StoreConnection
-
-    from ._protocol import CoordinationStore
+lazy from ._protocol import CoordinationStore
 
 
 class PostgresDatabase(NamedTuple):

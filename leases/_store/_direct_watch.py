@@ -1,15 +1,10 @@
 """An optional fast path for watches on in-process stores."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from collections.abc import Callable
+from typing import Protocol, runtime_checkable
 
 from ._protocol import WatchStream
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._values import Batch
+lazy from ._values import Batch
 
 
 @runtime_checkable

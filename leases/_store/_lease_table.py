@@ -1,15 +1,10 @@
 """Lease expiry for in-process stores."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
-from typing import TYPE_CHECKING
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 
 @attrs.define(eq=False)

@@ -1,15 +1,10 @@
 """Framing of multipart values: a header line with the part sizes, then the concatenated parts."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases.payload import Parts
+lazy from leases.payload import Parts
 
 FORMAT = 1
 """The format version of stored payloads."""

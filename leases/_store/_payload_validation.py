@@ -1,17 +1,12 @@
 """Validation of names and values, shared by all payload stores."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, cast
+from collections.abc import Collection, Mapping
+from typing import cast
 
 from leases._errors import ArgumentRefused, ValueRefused, ValueTooLarge
 from leases._store._validation import check_key, check_lease_id
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from leases._store._values import StoreLimits
-    from leases.payload import Parts
+lazy from leases._store._values import StoreLimits
+lazy from leases.payload import Parts
 
 
 def check_name(name: str, limits: StoreLimits) -> None:

@@ -1,7 +1,5 @@
 """The conditions, actions and results of transactions."""
 
-from __future__ import annotations
-
 from lifecycle._util._struct import Struct
 
 from ._values import ComparedField, KeyValue, Page, Relation

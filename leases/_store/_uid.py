@@ -1,7 +1,5 @@
 """Recognize the former spelling of a store's identifier, which stored data may have."""
 
-from __future__ import annotations
-
 
 def former_uid(uid: str) -> str:
     """Return the `uid` that a store had before the server and database options of PostgreSQL became part of it."""

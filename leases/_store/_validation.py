@@ -4,9 +4,7 @@ Duplicate writes follow etcd's rule (checkTxnRequest in server/etcdserver/api/v3
 twice, or both put and delete it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from leases._errors import (
     ArgumentRefused,
@@ -20,11 +18,7 @@ from lifecycle._util._validation import is_integer
 
 from ._transaction import Compare, Delete, DeletePrefix, Get, List, Put
 from ._values import StoreLimits
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from ._transaction import Action
+lazy from ._transaction import Action
 
 _MAX_INT64 = 2**63 - 1  # IDs and revisions are signed 64-bit integers on the wire.
 _RELATIONS = ("=", "!=", "<", ">")

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import attrs
 
 from leases._store._values import Changed, Removed
-
-if TYPE_CHECKING:
-    from leases._store._values import Batch, Change, KeyValue, Page
+lazy from leases._store._values import Batch, Change, KeyValue, Page
 
 
 @attrs.define

@@ -27,9 +27,10 @@ Rejected:
 from __future__ import annotations
 
 import copy
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+lazy import random
 
 import attrs
 import trio
@@ -45,21 +46,14 @@ from leases._errors import (
 )
 from leases._store._direct_watch import DirectStream
 from lifecycle._util._exceptions import mark_handled
+lazy from leases._store._protocol import CoordinationStore, WatchStream
+lazy from leases._store._values import Batch, Change, StoreStatus
+lazy from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._prefix_cache import PrefixCache, PrefixListing
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Awaitable, Callable
-
-    from leases._store._protocol import CoordinationStore, WatchStream
-    from leases._store._values import Batch, Change, StoreStatus
-    from lifecycle._util._rate_limited_log import RateLimitedLog
-
-    from ._settings import HubSettings
-    from ._snapshot import HubCounts
-    from ._view import PrefixView
-
+lazy from ._settings import HubSettings
+lazy from ._snapshot import HubCounts
+lazy from ._view import PrefixView
 
 WARN_AFTER_FAILURES = 3  # Consecutive failures before a warning is logged.
 

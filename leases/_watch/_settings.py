@@ -1,8 +1,6 @@
 """Timeouts, backoff and queue sizes of a watch hub."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import random
 
 import attrs
 
@@ -10,9 +8,6 @@ from leases._errors import ArgumentRefused
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-if TYPE_CHECKING:
-    import random
 
 
 def _check_seconds(_: HubSettings, attribute: attrs.Attribute[float], value: object) -> None:

@@ -1,7 +1,5 @@
 """Diagnostic snapshots of a watch hub."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -3,12 +3,9 @@
 The queue is bounded. On overflow it collapses to one `Resynced` event, so a slow reader never blocks the hub.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -18,13 +15,9 @@ from leases._store._values import Change
 from lifecycle._util._callables import synchronous
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
+lazy from leases._store._values import KeyValue
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from leases._store._values import KeyValue
-
-    from ._prefix_watcher import PrefixWatcher
+lazy from ._prefix_watcher import PrefixWatcher
 
 Listener = Callable[[tuple[Change, ...], "bool | None"], None]
 """A change callback; see `PrefixView.on_change`."""

@@ -10,8 +10,6 @@ unreliable under failures.
 write is safe to retry.
 """
 
-from __future__ import annotations
-
 from ._store import ETCD_LIMITS
 from ._url import EtcdUrl
 

@@ -5,12 +5,10 @@ caller repeated it, a restart would keep a busy etcd from ever finishing one. So
 store has no nursery, so that is a system task. It has a timeout, and closing the store cancels it and waits for it.
 """
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
 import msgspec
@@ -20,9 +18,6 @@ from lifecycle._util._thread_limit import on_thread_limit
 
 from .._errors import LoginRefused, ServerError, StoreClosed, StoreUnavailable
 from .._net._credentials import Credentials
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 REJECTION_CACHE_SECONDS = 5.0
 """Seconds to cache a failed login. Each password check costs etcd about 0.2 s."""

@@ -3,10 +3,6 @@
 Several errors share a gRPC code, so they are matched by message, as in etcd's own client (api/v3rpc/rpctypes/error.go).
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import msgspec
 
 from .._errors import (
@@ -21,9 +17,7 @@ from .._errors import (
     StoreFull,
     StoreUnavailable,
 )
-
-if TYPE_CHECKING:
-    from .._errors import LeasesError
+lazy from .._errors import LeasesError
 
 NOT_FOUND = 5
 """The gRPC code for a missing lease."""

@@ -1,11 +1,11 @@
 """A transport that calls etcd3-py in worker threads."""
 
-from __future__ import annotations
-
 import os
 import socket
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy import ssl
 
 import attrs
 import trio
@@ -16,13 +16,8 @@ from .._errors import Etcd3PyMissing, NotSent
 from ._gateway import Gateway
 from ._http import PooledConnection
 from ._protocol import HttpStatusError, SentUnanswered
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable
-
-    from .._net._endpoint import Endpoint
-    from ._etcd3py_session import Etcd3PySession
+lazy from .._net._endpoint import Endpoint
+lazy from ._etcd3py_session import Etcd3PySession
 
 
 class Etcd3Py(Gateway):
@@ -160,6 +155,4 @@ async def _blocking_socket(stream: trio.SocketStream) -> socket.socket:
 
 
 def _import() -> type[Etcd3PySession]:
-    from ._etcd3py_session import Etcd3PySession
-
     return Etcd3PySession

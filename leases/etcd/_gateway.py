@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -14,13 +14,9 @@ from .._net._dial import StoreDialer
 from .._net._endpoint import TlsFiles
 from ._http import H11Connection
 from ._protocol import SentUnanswered
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from .._net._endpoint import Endpoint
-    from ._http import PooledConnection
-    from ._protocol import CallKind
+lazy from .._net._endpoint import Endpoint
+lazy from ._http import PooledConnection
+lazy from ._protocol import CallKind
 
 _PRESUME_DEAD_AFTER = 0.5  # Seconds without a response before a connection is presumed dead.
 

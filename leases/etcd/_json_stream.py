@@ -1,7 +1,5 @@
 """Splitting of the gateway's streaming responses into JSON objects."""
 
-from __future__ import annotations
-
 import json
 import re
 

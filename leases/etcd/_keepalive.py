@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterator, Sequence
 
 import attrs
 import msgspec
@@ -12,12 +12,8 @@ from .._errors import StoreError, StoreUnavailable
 from ._json_stream import InvalidJsonStream, split_objects
 from ._rpc_client import ENDPOINT_FAILED
 from ._wire import RangeResponse, ResponseHeader
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
-
-    from .._net._endpoint import Endpoint
-    from ._rpc_client import RpcClient
+lazy from .._net._endpoint import Endpoint
+lazy from ._rpc_client import RpcClient
 
 BODY_LIMIT = 512
 """Maximum request size in bytes.

@@ -4,18 +4,13 @@ A transport only sends an HTTP request to one endpoint; `RpcClient` handles retr
 accurately whether any bytes were sent, because that decides whether a write can be retried.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from contextlib import AbstractAsyncContextManager
+from typing import Final, Literal, Protocol
 
 from .._errors import CallFailed
-
-if TYPE_CHECKING:
-    from contextlib import AbstractAsyncContextManager
-
-    from .._errors import StoreError
-    from .._net._endpoint import Endpoint
-    from ._http import PooledConnection
+lazy from .._errors import StoreError
+lazy from .._net._endpoint import Endpoint
+lazy from ._http import PooledConnection
 
 CallKind = Literal["write", "commit", "read", "keepalive", "admin"]
 """The category of a request.

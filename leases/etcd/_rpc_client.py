@@ -6,8 +6,8 @@ Endpoint selection is sans-I/O. All requests share one authentication token, whi
 from __future__ import annotations
 
 import random
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -29,14 +29,10 @@ from .._net._limiter import CallLimiter
 from ._authenticator import Authenticator
 from ._error_mapping import error_of
 from ._protocol import CONCURRENCY, HttpStatusError, ResponseTooLarge, SentUnanswered
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping, Sequence
-
-    from .._errors import LeasesError, StoreError
-    from .._net._endpoint import Endpoint
-    from ._http import PooledConnection
-    from ._protocol import CallKind, Transport
+lazy from .._errors import LeasesError, StoreError
+lazy from .._net._endpoint import Endpoint
+lazy from ._http import PooledConnection
+lazy from ._protocol import CallKind, Transport
 
 _AUTHENTICATE = "/v3/auth/authenticate"
 _MIN_WAIT_FOR_FAILURE = 0.5  # Minimum wait, in seconds, for a caller's timeout to count as an endpoint failure.

@@ -1,10 +1,10 @@
 """The coordination store on etcd."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from types import TracebackType
+from typing import Self
 from urllib.parse import quote
 
 import msgspec
@@ -26,6 +26,9 @@ from leases._store._validation import (
 from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo, StoreLimits, StoreStatus
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
+lazy from leases._store._base import TransactionCall
+lazy from leases._store._transaction import Action, Compare
+lazy from leases._store._values import KeyValue, Page
 
 from .._errors import (
     Compacted,
@@ -54,18 +57,8 @@ from ._wire import (
     StatusResponse,
     TxnResponse,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
-    from types import TracebackType
-    from typing import Self
-
-    from leases._store._base import TransactionCall
-    from leases._store._transaction import Action, Compare
-    from leases._store._values import KeyValue, Page
-
-    from ._protocol import CallKind
-    from ._watch import EtcdWatch
+lazy from ._protocol import CallKind
+lazy from ._watch import EtcdWatch
 
 ETCD_LIMITS = StoreLimits(min_ttl=5)
 """Limits for etcd's default configuration. Tenure's minimum TTL is higher than etcd's own two seconds."""

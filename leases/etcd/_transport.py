@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextlib import AbstractAsyncContextManager
 
 import attrs
 
 from .._errors import Etcd3PyMissing
 from ._gateway import Gateway
 from ._protocol import CONCURRENCY
-
-if TYPE_CHECKING:
-    from contextlib import AbstractAsyncContextManager
-
-    from .._net._endpoint import Endpoint
-    from ._http import PooledConnection
-    from ._protocol import CallKind, Transport
-    from ._url import EtcdUrl
+lazy from .._net._endpoint import Endpoint
+lazy from ._etcd3py import Etcd3Py
+lazy from ._http import PooledConnection
+lazy from ._protocol import CallKind, Transport
+lazy from ._url import EtcdUrl
 
 NATIVE_KINDS: frozenset[CallKind] = frozenset({"keepalive", "commit"})
 """Frequent requests, which use the native transport to save CPU (see `benchmarks/README.md`)."""
@@ -32,8 +29,6 @@ async def open_transport(url: EtcdUrl) -> Transport:
     native = Gateway(tls=url.tls, connections=connections)
     if url.rpc == "gateway":
         return native
-    from ._etcd3py import Etcd3Py
-
     threads = Etcd3Py(tls=url.tls, connections=connections)
     try:
         await threads.load()

@@ -1,8 +1,7 @@
 """Parsing of etcd store URLs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Mapping
+from typing import Literal
 from urllib.parse import unquote
 
 import attrs
@@ -13,9 +12,6 @@ from lifecycle._util._parse import BOOLEANS
 from .._net._credentials import Credentials
 from .._net._endpoint import Endpoint, TlsFiles
 from .._net._url import StoreUrl
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 Rpc = Literal["gateway", "etcd3py"]
 """The name of a transport; see `EtcdUrl`."""

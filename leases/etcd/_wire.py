@@ -3,19 +3,13 @@
 The gateway encodes bytes as base64 and may encode integers as strings. msgspec handles both.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
 from leases._store._transaction import Delete, DeletePrefix, Get, List, Put
 from leases._store._values import KeyValue, Page
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from leases._store._transaction import Action, Answer, Compare
+lazy from leases._store._transaction import Action, Answer, Compare
 
 _TARGETS = {
     "create_revision": "CREATE",

@@ -5,8 +5,6 @@ simulated `_network`, which applies faults and partitions. There is no backgroun
 calls or a watch wakes.
 """
 
-from __future__ import annotations
-
 from ._faults import FaultKind, MemoryFaults, Operation
 from ._keyspace import Retention
 from ._store import MemoryStore

@@ -1,10 +1,10 @@
 """A client of the embedded store."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Sequence
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING
+from types import TracebackType
+from typing import Self
 
 import trio
 
@@ -23,27 +23,20 @@ from leases._store._validation import (
 )
 from leases._store._values import StoreStatus
 from lifecycle._util._durations import to_seconds
+lazy from leases._store._base import TransactionCall
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases._store._transaction import Action, Compare, Get, List, TransactionResult
+lazy from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page
+lazy from lifecycle._util._environment import StoreConnection
 
 from ._faults import check_duration
 from ._network import SimulatedNetwork, SimulatedRequest
 from ._simulated import SimulatedStore
 from ._watch import MemoryWatch
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-    from types import TracebackType
-    from typing import Self
-
-    from leases._store._base import TransactionCall
-    from leases._store._protocol import CoordinationStore
-    from leases._store._transaction import Action, Compare, Get, List, TransactionResult
-    from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page
-    from lifecycle._util._environment import StoreConnection
-
-    from ..payload import MemoryPayloads
-    from ._engine import Engine
-    from ._faults import MemoryFaults
-    from ._server import MemoryServer
+lazy from ..payload import MemoryPayloads
+lazy from ._engine import Engine
+lazy from ._faults import MemoryFaults
+lazy from ._server import MemoryServer
 
 
 class MemoryClient(StoreBase):

@@ -1,19 +1,12 @@
 """The positions of watches in the change log."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from leases._store._values import Batch
+lazy from leases._store._values import Change
 
 from .._errors import Compacted, RevisionNotReached
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from leases._store._values import Change
-
-    from ._keyspace import MemoryKeyspace
+lazy from ._keyspace import MemoryKeyspace
 
 _MAX_BATCH = 1000  # Soft limit: a revision is never split.
 _MAX_IDLE_PREFIXES = 1024

@@ -1,28 +1,21 @@
 """The sans-I/O database of the embedded store."""
 
-from __future__ import annotations
-
 import operator
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Collection, Sequence
+from typing import Any
+lazy from random import Random
 
 from leases._store._lease_table import LeaseTable
 from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
 from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo
+lazy from leases._store._lease_table import Lease
+lazy from leases._store._transaction import Action, Answer, Compare
+lazy from leases._store._values import KeyValue, Page
 
 from .._errors import LeaseExists, LeaseNotFound, StoreFull
 from ._cursor import CursorIndex, WatchCursor
 from ._keyspace import MemoryKeyspace
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-    from random import Random
-
-    from leases._store._lease_table import Lease
-    from leases._store._transaction import Action, Answer, Compare
-    from leases._store._values import KeyValue, Page
-
-    from ._keyspace import Retention
+lazy from ._keyspace import Retention
 
 _RELATIONS: dict[str, Callable[[Any, Any], bool]] = {
     "=": operator.eq,

@@ -1,11 +1,10 @@
 """Scripted and random fault injection for embedded store clients."""
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Iterable
 from datetime import timedelta
 from random import Random
-from typing import TYPE_CHECKING, Literal, get_args
+from typing import Literal, get_args
 
 import attrs
 
@@ -14,9 +13,6 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_outage
 
 from .._errors import ArgumentRefused
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 Operation = Literal[
     "status",

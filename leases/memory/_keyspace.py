@@ -3,22 +3,17 @@
 Old versions of keys are kept for reads at past revisions, until compaction. Keys are sorted lazily.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import deque
 from itertools import islice
-from typing import TYPE_CHECKING
 
 import attrs
 
 from leases._store._values import Changed, KeyValue, Page, Removed
 from lifecycle._util._struct import replace
+lazy from leases._store._values import Change
 
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
-
-if TYPE_CHECKING:
-    from leases._store._values import Change
 
 _Version = tuple[int, "KeyValue"]
 """The revision that overwrote or deleted a version, and the version itself."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -12,13 +12,9 @@ from lifecycle._util._struct import Struct
 from .._errors import OutcomeUnknown, StoreClosed, StoreUnavailable
 from ._faults import report_store_outage
 from ._server import capture_result
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._faults import MemoryFaults, Operation, StoreFault
-    from ._server import MemoryServer
-    from ._watch import MemoryWatch
+lazy from ._faults import MemoryFaults, Operation, StoreFault
+lazy from ._server import MemoryServer
+lazy from ._watch import MemoryWatch
 
 
 class SimulatedRequest[Result](Struct, frozen=True):

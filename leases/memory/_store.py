@@ -1,7 +1,5 @@
 """The embedded coordination store."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from random import Random
 

@@ -1,22 +1,16 @@
 """Watch streams of the embedded store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from types import TracebackType
 
 import trio
 
+lazy from leases._store._values import Batch
+
 from .._errors import ArgumentRefused, WatchLost
 from ._network import SimulatedRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import TracebackType
-
-    from leases._store._values import Batch
-
-    from ._cursor import WatchCursor
-    from ._network import SimulatedNetwork
+lazy from ._cursor import WatchCursor
+lazy from ._network import SimulatedNetwork
 
 
 class MemoryWatch:

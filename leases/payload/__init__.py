@@ -4,8 +4,6 @@ They keep bulk data out of the coordination store. `PayloadStore` is the interfa
 backend by URL. Puts, gets and deletes are idempotent, so they can be retried after any failure.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,8 +1,6 @@
 """A payload store that keeps small values in a coordination store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 import attrs
 
@@ -14,16 +12,12 @@ from leases._store._validation import check_lease_id
 from leases._store._values import NO_LEASE, KeyValue
 from leases.payload._store import PayloadUsage
 from lifecycle._util._parse import backend_of
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases._store._transaction import Action, TransactionResult
+lazy from leases._store._values import LeaseGrant, StoreLimits
+lazy from leases.payload._store import Parts
 
 from .._errors import LeaseNotFound, OutcomeUnknown, StoreSilent, ValueTooLarge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-
-    from leases._store._protocol import CoordinationStore
-    from leases._store._transaction import Action, TransactionResult
-    from leases._store._values import LeaseGrant, StoreLimits
-    from leases.payload._store import Parts
 
 _PREFIX_LENGTH = len("payloads/0123456789abcdef/")
 _READ_BATCH = 16  # Limits the response size.

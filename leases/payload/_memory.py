@@ -1,9 +1,9 @@
 """The embedded payload store."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING
+from types import TracebackType
+from typing import Self
 
 import trio
 
@@ -13,15 +13,9 @@ from leases._store._validation import check_binding, check_lease_id, check_lease
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
 from leases.payload._store import PayloadUsage
 from lifecycle._util._environment import id_random, new_random
+lazy from leases.payload._store import Parts
 
 from .._errors import LeaseExists, LeaseNotFound, PayloadsFull, StoreClosed
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-    from types import TracebackType
-    from typing import Self
-
-    from leases.payload._store import Parts
 
 MEMORY_PAYLOAD_LIMITS = StoreLimits(max_value=2**40)
 """Default limits of `MemoryPayloads`. In practice only `max_bytes` limits the size of a value."""

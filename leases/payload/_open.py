@@ -1,10 +1,8 @@
 """Open a payload store by URL."""
 
-from __future__ import annotations
-
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -19,17 +17,13 @@ from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import backend_of, normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
+lazy from leases._store._protocol import CoordinationStore
+lazy from leases.etcd import ETCD_LIMITS
 
 from ._coordinated import CoordinatedPayloads
 from ._memory import MEMORY_PAYLOAD_LIMITS, MemoryPayloads
 from ._redis._store import REDIS_LIMITS, RedisPayloads
 from ._redis._url import SCHEMES
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from leases._store._protocol import CoordinationStore
 
 
 @asynccontextmanager
@@ -87,8 +81,6 @@ def _from_url(url: str, limits: StoreLimits | None, min_ttl: int | None) -> Abst
     if found and scheme in SCHEMES:
         return RedisPayloads(url, limits=limits or _with_min_ttl(REDIS_LIMITS, min_ttl))
     if found and scheme == "etcd":
-        from leases.etcd import ETCD_LIMITS
-
         return _as_keys(open_store(url, limits=limits or _with_min_ttl(ETCD_LIMITS, min_ttl)))
     raise StoreUrlInvalid(
         redact(url),

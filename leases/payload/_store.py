@@ -1,15 +1,11 @@
 """The protocols that payload store backends implement."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol, runtime_checkable
 
 import attrs
 
 from leases._store._protocol import LeaseStore
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
 
 Parts = tuple[bytes | memoryview, ...]
 """A stored value: a tuple of buffers whose boundaries and content are preserved."""

@@ -3,6 +3,4 @@
 It has no public names, and its modules need the extra `postgres`.
 """
 
-from __future__ import annotations
-
 __all__: list[str] = []

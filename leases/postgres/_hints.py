@@ -8,19 +8,14 @@ asks the watchers of those directories to poll for `POLL_WINDOW` seconds, and se
 The window starts for the writer before it sends the hint, and for a watcher after, so no commit falls into a gap.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from functools import lru_cache
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 from zlib import crc32
 
 from .._store._transaction import Delete, DeletePrefix, Put
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from .._store._transaction import Action
+lazy from .._store._transaction import Action
 
 ANY_KEY: Final = b"*"
 KEEP_POLLING: Final = b"+"

@@ -1,10 +1,8 @@
 """Expire leases, compact the history and delete orphaned payloads. Every client does this; the server has no task."""
 
-from __future__ import annotations
-
 import time
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -14,10 +12,8 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from .._errors import LeasesError
 from . import _routines
 from ._hints import ANY_KEY
-
-if TYPE_CHECKING:
-    from ._session import Session, Status
-    from ._watch import Follower
+lazy from ._session import Session, Status
+lazy from ._watch import Follower
 
 CHECK_INTERVAL: Final = 2.0
 COLLECT_INTERVAL: Final = 60.0

@@ -1,8 +1,7 @@
 """The payload store on PostgreSQL. Payloads have their own table, and are written outside the writer lock."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Collection, Sequence
+from typing import final
 
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, bytea_array
 from leases.payload._store import PayloadUsage
@@ -13,14 +12,10 @@ from .._store._payload_frame import encode_frame
 from .._store._payload_validation import check_names
 from .._store._validation import check_lease_id, check_prefix
 from . import _routines
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from .._store._protocol import LeaseStore
-    from ..payload import Parts
-    from ._encoding import Reply
-    from ._session import Session
+lazy from .._store._protocol import LeaseStore
+lazy from ..payload import Parts
+lazy from ._encoding import Reply
+lazy from ._session import Session
 
 
 @final

@@ -6,9 +6,8 @@ no write has begun a new epoch yet. Writers of keys hold one lock until they com
 The *floor* is the oldest revision that can still be read. Compaction raises it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from leases._sql.postgres._listener import CHANNEL
 from leases._sql.postgres._sequences import IdentityColumn
@@ -20,9 +19,6 @@ from leases._sql.postgres._settings import (
     placeholders,
     write_procedure,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 FORMAT: Final = 1
 

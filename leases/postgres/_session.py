@@ -1,12 +1,12 @@
 """One store's calls to the database: setup, errors, and recovery from unknown outcomes and restarts."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import trio
+lazy from psycopg.pq.abc import PGresult
 
 from leases._sql.postgres._binary import bigint, boolean, decode_rows
 from leases._sql.postgres._pool import ConnectionPool
@@ -14,6 +14,9 @@ from leases._sql.postgres._repair import LOST_ROW_ADVICE
 from leases._sql.postgres._settings import script_settings
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
+lazy from leases._sql.postgres._blocking import BlockingPool
+lazy from leases._sql.postgres._pool import CallKind
+lazy from leases._sql.postgres._url import PostgresUrl
 
 from .._errors import (
     Compacted,
@@ -29,15 +32,6 @@ from .._errors import (
 from . import _routines
 from ._encoding import Reply
 from ._schema import CREATION, HAS_SCHEMA, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT, SELECT_SCHEMAS
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from psycopg.pq.abc import PGresult
-
-    from leases._sql.postgres._blocking import BlockingPool
-    from leases._sql.postgres._pool import CallKind
-    from leases._sql.postgres._url import PostgresUrl
 
 _log = get_logger("tenure.leases.postgres")
 

@@ -25,14 +25,13 @@ Rejected:
 - Revisions from a sequence. They can commit out of order and leave gaps, so a range query could skip a change.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 from contextlib import asynccontextmanager
 from copy import copy
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -43,13 +42,9 @@ from .._store._validation import prefix_range
 from .._store._values import Batch, Changed, Removed
 from . import _routines
 from ._hints import ANY_KEY, KEEP_POLLING, POLL_WINDOW, decode_hint, directory_of
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
-
-    from .._store._values import Change
-    from ._encoding import Reply
-    from ._session import Session, Status
+lazy from .._store._values import Change
+lazy from ._encoding import Reply
+lazy from ._session import Session, Status
 
 MIN_INTERVAL: Final = 0.005
 MAX_INTERVAL: Final = 0.5

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -19,13 +20,9 @@ from .._store._transaction import Put
 from . import _routines
 from ._encoding import transaction_arguments
 from ._hints import HintPolicy, changed_directories
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from .._store._transaction import TransactionResult
-    from ._encoding import Transaction
-    from ._session import Session
+lazy from .._store._transaction import TransactionResult
+lazy from ._encoding import Transaction
+lazy from ._session import Session
 
 GROUP_OPERATIONS: Final = 2000
 GROUP_BYTES: Final = 4 * 1024**2

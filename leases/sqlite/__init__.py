@@ -3,6 +3,4 @@
 Its connections are in `leases._sql.sqlite`.
 """
 
-from __future__ import annotations
-
 __all__: list[str] = []

@@ -4,23 +4,18 @@ Each statement releases the GIL, and getting it back from a busy event loop is s
 statements, which keeps the write lock short.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import closing
 from itertools import groupby, islice
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
+lazy from sqlite3 import Connection
 
 from leases._errors import Compacted, LeaseNotFound, RevisionNotReached
 from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
 from leases._store._validation import prefix_range
 from leases._store._values import NO_LEASE, Changed, KeyValue, Page, Removed
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from sqlite3 import Connection
-
-    from leases._store._transaction import Action, Answer, Compare
-    from leases._store._values import Change
+lazy from leases._store._transaction import Action, Answer, Compare
+lazy from leases._store._values import Change
 
 HISTORY_REVISIONS: Final = 10_000
 HISTORY_BYTES: Final = 64 * 1024**2

@@ -1,7 +1,5 @@
 """When the worker thread reads for its watches. Sans-I/O; all times are monotonic seconds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _MIN_POLL: Final = 0.001

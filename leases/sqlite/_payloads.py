@@ -1,8 +1,7 @@
 """The payload store on SQLite. Payloads have their own table, so they take no space in the key history."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Sequence
+from typing import Any
 
 from leases._errors import OutcomeUnknown, StoreSilent
 from leases._store._builtin_payloads import BuiltinPayloads
@@ -10,18 +9,12 @@ from leases._store._payload_frame import encode_frame
 from leases._store._payload_validation import check_names
 from leases._store._validation import check_lease_id, check_prefix, prefix_range
 from leases.payload._store import PayloadUsage
+lazy from leases._store._protocol import LeaseStore
+lazy from leases.payload import Parts
 
 from ._requests import SqliteRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
-    from typing import Any
-
-    from leases._store._protocol import LeaseStore
-    from leases.payload import Parts
-
-    from ._client import WorkerClient
-    from ._transaction import Transaction
+lazy from ._client import WorkerClient
+lazy from ._transaction import Transaction
 
 
 class SqlitePayloads(BuiltinPayloads):

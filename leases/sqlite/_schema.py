@@ -1,7 +1,5 @@
 """The file format. Changing it requires a new `FORMAT`, a migration and a fixture in tests/formats."""
 
-from __future__ import annotations
-
 from typing import Final
 
 APPLICATION_ID: Final = int.from_bytes(b"Tenu")

@@ -1,11 +1,10 @@
 """The state of the store within one SQLite transaction, and the lease operations on it."""
 
-from __future__ import annotations
-
 import secrets
+from collections.abc import Callable, Sequence
 from itertools import batched
 from math import inf
-from typing import TYPE_CHECKING
+lazy from sqlite3 import Connection
 
 from leases._errors import LeaseExists, LeaseNotFound, NewerFormat, NotAStore
 from leases._sql.sqlite import _clock
@@ -13,11 +12,6 @@ from leases._store._values import LeaseGrant, LeaseInfo
 
 from ._keyspace import Keyspace
 from ._schema import FORMAT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from sqlite3 import Connection
-
 
 _STATE = """SELECT format, cluster, revision, compacted, history_size, boot_id, uptime,
     (SELECT min(expires) FROM leases) FROM meta"""

@@ -1,9 +1,6 @@
 """A watch stream, which reads the change history from its own position."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -11,11 +8,9 @@ from leases._errors import RevisionNotReached, StoreUnavailable, WatchLost
 from leases._store._values import Batch
 
 from ._requests import SqliteRequest
-
-if TYPE_CHECKING:
-    from ._client import WorkerClient
-    from ._requests import WatchPosition
-    from ._transaction import Transaction
+lazy from ._client import WorkerClient
+lazy from ._requests import WatchPosition
+lazy from ._transaction import Transaction
 
 
 class SqliteWatch:

@@ -26,13 +26,13 @@ Rejected:
   an fsync.
 """
 
-from __future__ import annotations
-
 import os
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from sqlite3 import Error as SqliteError
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
+lazy from pathlib import Path
 
 from leases._errors import LeasesError
 from leases._sql.sqlite import _clock
@@ -41,13 +41,8 @@ from leases._sql.sqlite._error_mapping import is_corrupt, is_full, is_locked, st
 from ._database import Database
 from ._pacing import MAX_POLL, WatchPacing
 from ._requests import GROUP_REQUESTS
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from ._requests import RequestQueue, SqliteRequest, WatchPosition
-    from ._transaction import Transaction
+lazy from ._requests import RequestQueue, SqliteRequest, WatchPosition
+lazy from ._transaction import Transaction
 
 # All in seconds.
 # The busy pause ends early if the commits stop, as they do when a full channel waits for this client.

@@ -1,10 +1,9 @@
 """The public budget API: limits on concurrency, bytes and rate."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 from trio.lowlevel import checkpoint_if_cancelled
@@ -27,12 +26,7 @@ from ._permit import Permit
 from ._snapshot import BudgetSnapshot
 from ._tree import BudgetTree
 from ._waiters import CallbackWaiter, PermitWaiter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from ._errors import BudgetRefusal
-    from ._node import Chain, Obstacle
+lazy from ._node import Chain, Obstacle
 
 NO_RESERVE = Reserve()
 

@@ -1,7 +1,5 @@
 """Errors raised by budgets and budgeted queues."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from lifecycle._errors import ContractViolation, InvalidArgument, OperationalError

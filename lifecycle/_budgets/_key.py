@@ -1,16 +1,13 @@
 """Removable budgets for tenants, connections and other short-lived owners."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
 
-if TYPE_CHECKING:
-    from ._budget import Budget
-    from ._node import BudgetNode
+lazy from ._budget import Budget
+lazy from ._node import BudgetNode
 
 
 @attrs.frozen

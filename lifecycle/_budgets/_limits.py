@@ -1,7 +1,5 @@
 """Budget limits and their validation."""
 
-from __future__ import annotations
-
 import attrs
 
 from lifecycle._errors import InvalidArgument

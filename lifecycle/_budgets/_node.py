@@ -8,21 +8,17 @@ against `fast_count_limit` and `fast_bytes_limit`. A closed or rate-limited node
 path.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Literal, TypeAlias, final
+from typing import Literal, final
+
+lazy import trio
 
 from ._errors import BudgetClosed, BudgetExhausted, BudgetRefusal
-
-if TYPE_CHECKING:
-    import trio
-
-    from ._errors import Dimension
-    from ._limits import BudgetLimits, Rate
-    from ._tree import BudgetTree
-    from ._waiters import BudgetWaiter
+lazy from ._errors import Dimension
+lazy from ._limits import BudgetLimits, Rate
+lazy from ._tree import BudgetTree
+lazy from ._waiters import BudgetWaiter
 
 UNLIMITED = 1 << 60
 
@@ -112,8 +108,8 @@ class BudgetNode:
         return self.control_waiters if control else self.data_waiters
 
 
-Chain: TypeAlias = "tuple[BudgetNode, ...]"
-Obstacle: TypeAlias = "tuple[BudgetNode, Dimension | Literal['closed']]"
+type Chain = tuple[BudgetNode, ...]
+type Obstacle = tuple[BudgetNode, Dimension | Literal["closed"]]
 """The node that rejected a request, and the reason."""
 
 

@@ -1,18 +1,13 @@
 """Permits: reservations against a budget."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Self, final
+from types import TracebackType
+from typing import Self, final
 
 import trio
 
 from ._errors import invalid_amount, permit_spent
 from ._node import commit, count_rejection, find_obstacle, free, rejection_error
-
-if TYPE_CHECKING:
-    from types import TracebackType
-
-    from ._node import Chain
+lazy from ._node import Chain
 
 
 @final

@@ -1,7 +1,5 @@
 """Budget statistics."""
 
-from __future__ import annotations
-
 import attrs
 
 from ._limits import BudgetLimits

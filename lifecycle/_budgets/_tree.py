@@ -1,23 +1,18 @@
 """Waiter scheduling and leaked-permit recovery for a budget tree."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, TypeAlias, final
+from collections.abc import Callable
+from typing import final
 
 import trio
 
 from ._errors import BudgetClosed, BudgetRefusal
 from ._node import commit, free
 from ._waiters import expired
+lazy from ._node import BudgetNode, Chain
+lazy from ._waiters import BudgetWaiter
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._node import BudgetNode, Chain
-    from ._waiters import BudgetWaiter
-
-Charge: TypeAlias = "tuple[Chain, int, int, bool]"
+type Charge = tuple[Chain, int, int, bool]
 """The charge of a permit: chain, count, bytes and control flag."""
 
 

@@ -6,22 +6,17 @@ control) anywhere on its chain, so small requests cannot starve a large one. Cap
 frees it, so wakeups cannot be lost.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from ._errors import WaitExpired
 from ._permit import Permit
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._errors import BudgetRefusal
-    from ._node import BudgetNode, Chain
+lazy from ._errors import BudgetRefusal
+lazy from ._node import BudgetNode, Chain
 
 
 class BudgetWaiter:

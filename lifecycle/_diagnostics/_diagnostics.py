@@ -3,14 +3,12 @@
 Traversal is iterative because trees can be deep.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from math import inf
 from pathlib import Path, PurePath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import trio
@@ -22,6 +20,10 @@ from lifecycle._tasks._task import TASK_KINDS
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._text import encodable_json
 from lifecycle._util._validation import is_integer, is_number
+lazy from lifecycle._metadata._writer import MetadataWriter
+lazy from lifecycle._runtime._context import ServiceContext
+lazy from lifecycle._tasks._group import TaskGroup
+lazy from lifecycle._tasks._task import TaskKind, TaskRecord
 
 from ._resource_sections import budgets_section, lanes_section, memory_section, service_section, shutdown_section
 from ._sections import (
@@ -40,17 +42,8 @@ from ._sections import (
     TasksSection,
 )
 from ._sources import DiagnosticsSources
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lifecycle._metadata._writer import MetadataWriter
-    from lifecycle._runtime._context import ServiceContext
-    from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._task import TaskKind, TaskRecord
-
-    from ._sections import Scope
-    from ._sources import SchedulesSource
+lazy from ._sections import Scope
+lazy from ._sources import SchedulesSource
 
 JSON_FORMAT = 1
 

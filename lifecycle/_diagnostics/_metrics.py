@@ -3,9 +3,8 @@
 Samples are derived from a diagnostics snapshot. All label values are fixed here, which bounds cardinality.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Callable, Iterable, Iterator
+from typing import final
 
 from lifecycle._lanes._policy import LANES
 from lifecycle._machine._memory import MEMORY_SOURCES
@@ -14,23 +13,18 @@ from lifecycle._metrics._metric import Metric
 from lifecycle._report._outcomes import OUTCOME_NAMES
 from lifecycle._service._state import SERVICE_STATES
 from lifecycle._tasks._task import TASK_KINDS
+lazy from lifecycle._metrics._collector import Sample
 
 from ._resource_sections import SHUTDOWN_REASONS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-    from ._diagnostics import DiagnosticsSnapshot
-    from ._sections import (
-        BudgetsSection,
-        LanesSection,
-        MetadataSection,
-        SchedulesSection,
-        ServiceSection,
-        TasksSection,
-    )
+lazy from ._diagnostics import DiagnosticsSnapshot
+lazy from ._sections import (
+    BudgetsSection,
+    LanesSection,
+    MetadataSection,
+    SchedulesSection,
+    ServiceSection,
+    TasksSection,
+)
 
 COMPONENT_STATES = ("open", "poisoned", "closing", "closed", "completed")
 LANE_RESULTS = ("completed", "failed", "rejected", "timed_out_queued", "timed_out_running")

@@ -1,15 +1,20 @@
 """Build the snapshot sections for process-wide resources."""
 
-from __future__ import annotations
-
 import heapq
 from itertools import islice
-from typing import TYPE_CHECKING, get_args
+from typing import get_args
 
 import attrs
 
 from lifecycle._lanes._policy import LANES
 from lifecycle._service._state import SERVICE_STATES
+lazy from lifecycle._budgets._budget import Budget
+lazy from lifecycle._budgets._snapshot import BudgetSnapshot
+lazy from lifecycle._lanes._lane_set import Lanes
+lazy from lifecycle._lanes._snapshot import LaneSnapshot
+lazy from lifecycle._machine._memory import MemoryLimit
+lazy from lifecycle._runtime._context import ServiceContext
+lazy from lifecycle._service._service import ServiceLifecycle
 
 from ._sections import (
     BudgetsSection,
@@ -19,17 +24,7 @@ from ._sections import (
     ShutdownReason,
     ShutdownSection,
 )
-
-if TYPE_CHECKING:
-    from lifecycle._budgets._budget import Budget
-    from lifecycle._budgets._snapshot import BudgetSnapshot
-    from lifecycle._lanes._lane_set import Lanes
-    from lifecycle._lanes._snapshot import LaneSnapshot
-    from lifecycle._machine._memory import MemoryLimit
-    from lifecycle._runtime._context import ServiceContext
-    from lifecycle._service._service import ServiceLifecycle
-
-    from ._diagnostics import DiagnosticsOptions
+lazy from ._diagnostics import DiagnosticsOptions
 
 SHUTDOWN_REASONS: tuple[ShutdownReason, ...] = get_args(ShutdownReason)
 

@@ -1,23 +1,18 @@
 """Cached diagnostics snapshots for frequent or external callers."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._util._durations import to_seconds
+lazy from lifecycle._runtime._context import ServiceContext
 
 from ._diagnostics import DEFAULT_OPTIONS, diagnose
-
-if TYPE_CHECKING:
-    from lifecycle._runtime._context import ServiceContext
-
-    from ._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot
-    from ._sources import DiagnosticsSources
+lazy from ._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot
+lazy from ._sources import DiagnosticsSources
 
 
 @final

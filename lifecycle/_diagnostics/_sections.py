@@ -1,7 +1,5 @@
 """The sections of a diagnostics snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 

@@ -1,8 +1,6 @@
 """Inputs to a diagnostics snapshot other than the task tree."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import attrs
 
@@ -13,9 +11,7 @@ from lifecycle._metadata._targets import MetadataTargets
 from lifecycle._metadata._writer import MetadataWriter
 from lifecycle._schedules._snapshot import ScheduleSnapshot
 from lifecycle._service._service import ServiceLifecycle
-
-if TYPE_CHECKING:
-    from lifecycle._runtime._context import ServiceContext
+lazy from lifecycle._runtime._context import ServiceContext
 
 
 class SchedulesSource(Protocol):

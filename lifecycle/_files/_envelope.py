@@ -6,19 +6,16 @@
 The 128-bit XXH3 checksum detects corruption, not tampering.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+lazy from pathlib import Path
+
+lazy import xxhash
 
 from lifecycle._errors import FormatTooNew
 
 from ._errors import NO_CONTENT, NO_HEADER, EnvelopeCorrupt, EnvelopeMissing, EnvelopeUnreadable
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from ._layer import FileData, FileLayer
+lazy from ._layer import FileData, FileLayer
 
 ENVELOPE_FORMAT: Final = 1
 """The format version that `seal_envelope` writes, and the newest that `read_envelope` accepts."""
@@ -113,8 +110,6 @@ def _verify(target: Path, header: _Header, data: bytes) -> Envelope:
 
 
 def _digest(numbers: bytes, data: FileData) -> bytes:
-    import xxhash
-
     digest = xxhash.xxh3_128(numbers + b"\n")
     digest.update(data)
     return digest.hexdigest().encode()

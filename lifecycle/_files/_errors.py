@@ -1,7 +1,5 @@
 """Errors raised by durable file operations. Messages never include file contents."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from typing import Final, Literal

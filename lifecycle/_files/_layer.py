@@ -4,25 +4,19 @@ All durable I/O uses a `FileLayer`, so tests can simulate full disks, I/O errors
 `PowerCut` from `actors.testing`.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
 import stat
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias, final
+from types import TracebackType
+from typing import Final, Literal, Protocol, Self, TypeAlias, final
 
 import attrs
 
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._fork_files import close_in_child
-
-if TYPE_CHECKING:
-    from types import TracebackType
-    from typing import Self
-
-    from lifecycle._util._environment import Environment
+lazy from lifecycle._util._environment import Environment
 
 FileData: TypeAlias = bytes | bytearray | memoryview
 """A bytes-like object that can be written to a file."""

@@ -8,14 +8,11 @@ is free while a lane waits below its reservation. So a new ticket can take a fre
 removing a queued ticket never lets another start.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
-if TYPE_CHECKING:
-    from ._policy import LanePolicy
+lazy from ._policy import LanePolicy
 
 TicketState = Literal["outside", "overflow", "queued", "holding"]
 """The state of a ticket: not admitted, waiting for queue space, waiting for a slot, or holding a slot."""

@@ -1,25 +1,20 @@
 """Forward lane calls from other threads to the Trio event loop that owns the lane."""
 
-from __future__ import annotations
-
 import threading
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from lifecycle._errors import GroupClosed, GroupPoisoned
 from lifecycle._tasks._task import WatchedTask
 from lifecycle._util._exceptions import with_ordinary_errors
+lazy from lifecycle._report._outcomes import Outcome
+lazy from lifecycle._tasks._group import TaskGroup
+lazy from lifecycle._tasks._task import TaskHandle
 
 from ._errors import LaneClosed, LaneRefusal, loop_not_running
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle._report._outcomes import Outcome
-    from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._task import TaskHandle
 
 
 @final

@@ -1,22 +1,16 @@
 """A lane wrapper for components that must flush data during shutdown."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from lifecycle._util._callables import name_of
+lazy from lifecycle._runtime._context import ServiceContext
 
 from ._call import CallOptions, make_call
 from ._errors import LaneClosed, LaneRefusal, LeaseExpired
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle._runtime._context import ServiceContext
-
-    from ._call import Call
-    from ._lane import Lane
+lazy from ._call import Call
+lazy from ._lane import Lane
 
 
 @final

@@ -1,19 +1,16 @@
 """Isolated lanes: thread pools with their own capacity and shutdown."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
+
+lazy from lifecycle._tasks._group import TaskGroup
 
 from ._lane import Lane
 from ._policy import LanePolicy, refuse
 from ._pool import LanePool
 from ._snapshot import LaneSnapshot
-
-if TYPE_CHECKING:
-    from lifecycle._tasks._group import TaskGroup
 
 
 @attrs.frozen

@@ -1,29 +1,22 @@
 """A task group's handle to a shared thread pool."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
+lazy from lifecycle._tasks._group import TaskGroup
 
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
 from ._errors import lane_misused
 from ._snapshot import snapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle._tasks._group import TaskGroup
-
-    from ._policy import LaneKind, LanePolicy
-    from ._pool import LaneCounters, LanePool
-    from ._snapshot import LaneSnapshot
+lazy from ._policy import LaneKind, LanePolicy
+lazy from ._pool import LaneCounters, LanePool
+lazy from ._snapshot import LaneSnapshot
 
 
 class Lane:

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import attrs
 
 from lifecycle._metrics._histogram import Histogram
+lazy from lifecycle._report._report import BlockingState
 
-if TYPE_CHECKING:
-    from lifecycle._report._report import BlockingState
-
-    from ._policy import LaneKind
-    from ._pool import LaneCounters, LanePool
+lazy from ._policy import LaneKind
+lazy from ._pool import LaneCounters, LanePool
 
 
 @attrs.frozen

@@ -5,11 +5,9 @@ Both depend on the process's cgroup directories. `/proc/self/cgroup` gives its g
 cgroup namespace, so they can be joined.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 import attrs
 
@@ -18,11 +16,7 @@ from lifecycle._util._parse import parse_size, unquoted
 
 from ._machine import LocalMachine
 from ._memory import MemoryLimit
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from ._memory import MemorySource
+lazy from ._memory import MemorySource
 
 UNKNOWN_PARALLELISM = 4
 """The fallback when the CPU count is unavailable."""

@@ -1,7 +1,5 @@
 """A replaceable interface to the environment, kernel files and hardware information."""
 
-from __future__ import annotations
-
 import errno
 import os
 

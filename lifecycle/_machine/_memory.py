@@ -1,7 +1,5 @@
 """The process memory limit and the part of it given to the root budget."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Literal, get_args
 

@@ -12,20 +12,17 @@ resource's receipts open forever.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 from lifecycle._util._restarts import next_serial
+lazy from lifecycle._budgets._permit import Permit
 
 from ._errors import MetadataWaitersFull
-
-if TYPE_CHECKING:
-    from lifecycle._budgets._permit import Permit
-
-    from ._types import MetadataOutcome
+lazy from ._types import MetadataOutcome
 
 _log = get_logger("tenure.lifecycle")
 

@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 
 from lifecycle._errors import InvalidArgument, OperationalError
+lazy from lifecycle._budgets._budget import Budget
 
 from ._errors import (
     MetadataClosed,
@@ -35,13 +36,9 @@ from ._types import (
     MetadataWrite,
     TargetConflict,
 )
-
-if TYPE_CHECKING:
-    from lifecycle._budgets._budget import Budget
-
-    from ._resource import ResourceState
-    from ._targets import MetadataTargets
-    from ._types import MetadataOutcome, MetadataSettings, Retirement
+lazy from ._resource import ResourceState
+lazy from ._targets import MetadataTargets
+lazy from ._types import MetadataOutcome, MetadataSettings, Retirement
 
 
 @attrs.frozen(eq=False)

@@ -1,8 +1,7 @@
 """Receipts, which track accepted writes until they are durable."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Callable
+from typing import final
 
 import trio
 
@@ -10,12 +9,8 @@ from lifecycle._util._callables import synchronous
 
 from ._errors import MetadataCommitUnknown, MetadataWriteFailed
 from ._types import CommitOutcomeUnknown, Durable
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._pending_write import PendingWrite
-    from ._types import MetadataOutcome
+lazy from ._pending_write import PendingWrite
+lazy from ._types import MetadataOutcome
 
 
 @final

@@ -6,18 +6,15 @@ After its file is read, a resource adopts the stored generation or clears its fe
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from pathlib import Path
 
 import attrs
 
 from ._errors import fence_stands, target_taken
 from ._pending_write import PendingWrite
 from ._types import LAST_GENERATION, Durable, MetadataWrite, TargetConflict
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from ._queue import MetadataQueue
+lazy from ._queue import MetadataQueue
 
 
 def digest_of(data: bytes) -> bytes:

@@ -4,21 +4,17 @@ It outlives writers. This keeps a new writer away from a file that an abandoned 
 continue from the previous generation.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from lifecycle._errors import ConfigInvalid, OperationalError
 
 from ._resource import ResourceState
 from ._types import MetadataTargetsStats
-
-if TYPE_CHECKING:
-    from ._queue import MetadataQueue
-    from ._types import ConflictWhy
+lazy from ._queue import MetadataQueue
+lazy from ._types import ConflictWhy
 
 
 def _resolve(path: Path) -> Path:

@@ -5,29 +5,25 @@ A collector converts its samples to prometheus-client metric families.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Iterator
 from copy import copy
 from importlib import import_module
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import Protocol, cast
 
 import attrs
 import trio
+lazy from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+lazy from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+lazy from prometheus_client.metrics_core import Metric as Exported
+lazy from prometheus_client.samples import Sample as ExportedSample
 
 from lifecycle._errors import MetricsUnavailable
 
 from ._histogram import Histogram
 from ._label_limit import label_value
+lazy from ._metric import Family, Metric
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-    from prometheus_client.metrics_core import Metric as Exported
-    from prometheus_client.samples import Sample as ExportedSample
-
-    from ._metric import Family, Metric
-
-
-Sample: TypeAlias = "tuple[str, tuple[str, ...], float | Histogram]"
+type Sample = tuple[str, tuple[str, ...], float | Histogram]
 """A metric name, its label values in order, and its value."""
 
 SAMPLES_PER_STEP = 100
@@ -191,8 +187,6 @@ class MetricsHandler:
 
 
 def _encode(families: list[Exported]) -> bytes:
-    from prometheus_client import generate_latest
-
     try:
         return generate_latest(_Families(families))
     except UnicodeEncodeError:  # a lone surrogate in a label of the application's own collector
@@ -216,6 +210,4 @@ def _distinct(family: Exported, earlier: Exported, position: int) -> Iterator[Ex
 
 
 def _response(parts: Iterable[bytes]) -> tuple[int, str, bytes]:
-    from prometheus_client import CONTENT_TYPE_LATEST
-
     return 200, CONTENT_TYPE_LATEST, b"".join(parts)

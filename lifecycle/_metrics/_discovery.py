@@ -1,7 +1,5 @@
 """Let a metrics endpoint discover the components of a Trio run as they start and stop."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Final, Literal, TypeAlias

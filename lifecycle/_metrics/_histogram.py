@@ -1,7 +1,5 @@
 """Histograms of durations."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import final
 

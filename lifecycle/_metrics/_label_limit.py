@@ -1,7 +1,5 @@
 """Limit the number, length and characters of label values that are user-defined names."""
 
-from __future__ import annotations
-
 from typing import Final, final
 from zlib import crc32
 

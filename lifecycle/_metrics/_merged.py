@@ -1,21 +1,16 @@
 """A collector that aggregates a changing set of collectors."""
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from operator import add
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from ._collector import Collector
 from ._histogram import Histogram
 from ._label_limit import LabelLimiter
 from ._metric import NAMES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator
-
-    from ._collector import Sample
+lazy from ._collector import Sample
 
 Series: TypeAlias = tuple[str, tuple[str, ...]]
 

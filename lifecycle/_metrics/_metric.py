@@ -1,19 +1,15 @@
 """Metric declarations."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from math import prod
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 import attrs
+lazy from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from ._label_limit import MAX_NAMES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-
     Family: TypeAlias = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
 MetricKind: TypeAlias = Literal["gauge", "counter", "histogram"]
@@ -44,8 +40,6 @@ class Metric:
 
     def family(self) -> Family:
         """Return an empty prometheus-client metric family."""
-        from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
-
         labels = tuple(self.labels)
         if self.kind == "counter":
             return CounterMetricFamily(self.name, self.text, labels=labels)

@@ -5,8 +5,6 @@ need Tenure starts quickly. The arguments are the parent's release, the program'
 The first of those is a pipe with one line of JSON, and the second is the lifeline, which the parent only keeps open.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,14 +1,14 @@
 """The parent's side of a child process, which runs in its own session and is killed as a process group."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, final
+from types import ModuleType
+from typing import final
 
 import trio
 
@@ -16,12 +16,7 @@ from lifecycle._util._blocking_marks import blocking_call
 from lifecycle._util._thread_limit import on_thread_limit
 
 from . import _boot
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from types import ModuleType
-
-    from ._connections import Connections
+lazy from ._connections import Connections
 
 
 @final

@@ -1,7 +1,5 @@
 """The pipes and sockets between this process and a child that is about to start."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

@@ -8,20 +8,14 @@ Design: The callers limit their own number, and so that of the workers. A waitin
 first, so a burst of short calls starts few. The most recently used worker goes first, which lets the others expire.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
 from ._worker import Worker
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-    from contextlib import AbstractAsyncContextManager
 
 
 class NoWorker(Exception):

@@ -1,11 +1,9 @@
 """The parent's side of a worker process, for process lanes and for the child processes of an app's jobs."""
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import trio
 
@@ -14,9 +12,7 @@ from lifecycle._util._blocking_marks import blocking_call
 from . import _worker_main
 from ._child_process import ChildProcess
 from ._worker_main import BEGUN, HEADER
-
-if TYPE_CHECKING:
-    from ._connections import Connections
+lazy from ._connections import Connections
 
 
 class ReplyTooLarge(Exception):

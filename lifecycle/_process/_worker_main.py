@@ -5,8 +5,6 @@ call, it writes `BEGUN` after the imports, so that the parent can leave them out
 ends the worker.
 """
 
-from __future__ import annotations
-
 import io
 import linecache
 import os
@@ -16,14 +14,13 @@ import struct
 import sys
 import traceback
 import warnings
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from importlib import import_module
 from types import CodeType, ModuleType
-from typing import TYPE_CHECKING, Any, cast
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Any, cast
+lazy from importlib.util import find_spec  # Most workers never need it.
 
 HEADER = struct.Struct("!Q")
 BEGUN = b"B"
@@ -110,8 +107,6 @@ def _main_script() -> ModuleType:
 
 def _compile_script(name: str | None, file: str) -> tuple[ModuleType, CodeType]:
     """Return an empty module for the main script, and its code. `name` is the argument of `python -m`, if any."""
-    from importlib.util import find_spec  # Most workers never need it.
-
     module = ModuleType(SCRIPT)
     module.__file__ = file
     if name is not None and (spec := find_spec(name)) is not None:  # That also imports its packages.

@@ -1,17 +1,13 @@
 """Push results, received items and queue statistics."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, Self, final
+from types import TracebackType
+from typing import Literal, Self, final
 
 import attrs
 
 from lifecycle._budgets._errors import BudgetRefusal
 from lifecycle._budgets._permit import Permit
 from lifecycle._util._contents import class_only
-
-if TYPE_CHECKING:
-    from types import TracebackType
 
 
 @attrs.frozen

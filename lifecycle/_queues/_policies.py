@@ -1,7 +1,5 @@
 """Queue overflow policies: backpressure, coalescing and load shedding."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from datetime import timedelta
 from math import inf

@@ -1,9 +1,8 @@
 """The public queue API and its fast paths."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Self, cast, final
+from typing import Self, cast, final
 
 import trio
 from trio.lowlevel import (
@@ -22,17 +21,11 @@ from lifecycle._budgets._errors import (
 )
 from lifecycle._budgets._node import closed_node, find_permanent_obstacle, free
 from lifecycle._util._callables import synchronous
+lazy from lifecycle._budgets._budget import Budget
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
 from ._state import PushWaiter, QueueState
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle._budgets._budget import Budget
-
-    from ._policies import QueuePolicy
-
+lazy from ._policies import QueuePolicy
 
 SLICE_ITEMS = 64
 """Maximum items between yields to the scheduler."""

@@ -1,13 +1,13 @@
 """Queue accounting, overflow policies, and the pushes that backpressure blocks."""
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Callable, Collection, Hashable
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from outcome import Value
 from trio.lowlevel import reschedule
+lazy import trio
 
 from lifecycle._budgets._errors import QueueClosed, invalid_amount, queue_misused
 from lifecycle._budgets._node import (
@@ -22,22 +22,14 @@ from lifecycle._budgets._node import (
 )
 from lifecycle._budgets._permit import Permit
 from lifecycle._budgets._waiters import TaskWaiter
+lazy from lifecycle._budgets._budget import Budget
+lazy from lifecycle._budgets._errors import BudgetRefusal
+lazy from lifecycle._budgets._node import BudgetNode, Chain, Obstacle
+lazy from lifecycle._budgets._tree import BudgetTree
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
 from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, effective_age, policy_name
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Hashable
-
-    import trio
-
-    from lifecycle._budgets._budget import Budget
-    from lifecycle._budgets._errors import BudgetRefusal
-    from lifecycle._budgets._node import BudgetNode, Chain, Obstacle
-    from lifecycle._budgets._tree import BudgetTree
-
-    from ._policies import QueuePolicy
-
+lazy from ._policies import QueuePolicy
 
 type Entry[T] = tuple[T, int, bool, float]
 """An item, its bytes, whether it is control work, and when it was pushed."""

@@ -1,7 +1,5 @@
 """Task outcomes and their counters."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import attrs

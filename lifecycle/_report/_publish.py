@@ -1,22 +1,18 @@
 """Publish the shutdown report and force the process to exit."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 from lifecycle._util._setup_errors import only_repeats
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._report import ShutdownReport
+lazy from ._report import ShutdownReport
 
 OVERRUN_STATUS = 70
 """The exit status of a process that outlasts its shutdown deadline."""

@@ -1,7 +1,5 @@
 """Human-readable formatting of shutdown reports."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 

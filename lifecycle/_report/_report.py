@@ -1,13 +1,13 @@
 """The shutdown report tree. Totals are computed at construction, so reading them needs no recursion."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Literal
 
 import attrs
 
 from ._outcomes import NO_OUTCOMES, Outcomes
+lazy from ._json import report_from_json, report_to_json
+lazy from ._render import render_report, summary_line
 
 MAX_REMAINING = 64
 """How many remaining tasks one node lists; the others are counted in `remaining_omitted`."""
@@ -133,15 +133,11 @@ class ShutdownReport:
 
         `nodes` is a flat list in `walk` order. Each node's `parent` is an index into it, or null for the root.
         """
-        from ._json import report_to_json
-
         return report_to_json(self)
 
     @staticmethod
     def from_json(text: str | bytes) -> ShutdownReport:
         """Parse the output of `to_json`. Raises `FormatTooNew` or `ReportMalformed`."""
-        from ._json import report_from_json
-
         return report_from_json(text)
 
     def render(self, *, max_lines: int = 400) -> str:
@@ -149,14 +145,10 @@ class ShutdownReport:
 
         If the tree exceeds about `max_lines`, unhealthy parts take priority and omissions are marked.
         """
-        from ._render import render_report
-
         return render_report(self, max_lines)
 
     def for_console_(self, *, max_lines: int = 400) -> str:
         """Like `render`, but return only the first line if the report is healthy."""
-        from ._render import summary_line
-
         return summary_line(self) if self.is_healthy() else self.render(max_lines=max_lines)
 
     def __str__(self) -> str:

@@ -1,11 +1,10 @@
 """Runtime configuration and its validation, which does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
+lazy import trio
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._lanes._policy import LaneSettings
@@ -16,10 +15,7 @@ from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import describe_number, integer_errors, is_number
 
-if TYPE_CHECKING:
-    import trio
-
-    from ._runtime import Runtime
+lazy from ._runtime import Runtime
 
 WHOLE_MEMORY = MemoryPolicy.whole()
 
@@ -127,8 +123,6 @@ class RuntimePlan:
         A plan can build any number of runtimes. Tests can pass a virtual `clock`. Raises `OperationalError` if the
         memory limit is invalid, undetectable or too small.
         """
-        from ._runtime import Runtime
-
         return Runtime(self, clock)
 
 

@@ -1,30 +1,25 @@
 """The context through which a component uses the runtime."""
 
-from __future__ import annotations
-
+from contextlib import AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, NoReturn, final
+from typing import NoReturn, final
+
+lazy import trio
 
 from lifecycle._errors import GroupClosed, GroupPoisoned, InvalidArgument
 from lifecycle._tasks._group import TaskGroup
 from lifecycle._tasks._spawner import TaskSpawner
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import EventLog
+lazy from lifecycle._budgets._budget import Budget
+lazy from lifecycle._diagnostics._diagnostics import DEFAULT_OPTIONS, DiagnosticsOptions, DiagnosticsSnapshot, diagnose
+lazy from lifecycle._diagnostics._sources import DiagnosticsSources
+lazy from lifecycle._lanes._lane_set import LaneSet
+lazy from lifecycle._schedules._registry import CAPACITY, Schedules
+lazy from lifecycle._tasks._deadline import ShutdownDeadline
 
-if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
-
-    import trio
-
-    from lifecycle._budgets._budget import Budget
-    from lifecycle._diagnostics._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot
-    from lifecycle._diagnostics._sources import DiagnosticsSources
-    from lifecycle._lanes._lane_set import LaneSet
-    from lifecycle._schedules._registry import Schedules
-    from lifecycle._tasks._deadline import ShutdownDeadline
-
-    from ._resources import RuntimeResources
-    from ._runtime import RuntimeHandle
+lazy from ._resources import RuntimeResources
+lazy from ._runtime import RuntimeHandle
 
 
 @final
@@ -112,8 +107,6 @@ class ServiceContext:
 
         Raises `InvalidArgument` for a blank name. If this component is closed, the registry rejects all schedules.
         """
-        from lifecycle._schedules._registry import CAPACITY, Schedules
-
         return Schedules(self.component(name).group, capacity=CAPACITY if capacity is None else capacity)
 
     @property
@@ -130,8 +123,6 @@ class ServiceContext:
         thread. It does not yield, so the counts are consistent, and its cost is linear in the number of tasks, groups,
         budgets and schedules.
         """
-        from lifecycle._diagnostics._diagnostics import DEFAULT_OPTIONS, diagnose
-
         return diagnose(self, DEFAULT_OPTIONS if options is None else options, sources)
 
     @property

@@ -1,21 +1,17 @@
 """Resources shared by all components of a runtime."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from lifecycle._lanes._policy import LaneSettings
 from lifecycle._machine._detection import available_parallelism, detect_memory_limit
 from lifecycle._machine._memory import MemoryLimit
+lazy from lifecycle._budgets._budget import Budget
+lazy from lifecycle._lanes._lane_set import Lanes
+lazy from lifecycle._metadata._targets import MetadataTargets
 
-if TYPE_CHECKING:
-    from lifecycle._budgets._budget import Budget
-    from lifecycle._lanes._lane_set import Lanes
-    from lifecycle._metadata._targets import MetadataTargets
-
-    from ._config import RuntimeConfig
+lazy from ._config import RuntimeConfig
 
 
 @final
@@ -56,8 +52,6 @@ class RuntimeResources:
     def budget(self) -> Budget:
         """The root budget, named "process". It is limited to `managed` bytes and has no count limit."""
         if self._budget is None:
-            from lifecycle._budgets._budget import Budget
-
             self._budget = Budget.root("process", bytes=self.managed, key_capacity=self._key_capacity)
         return self._budget
 
@@ -65,8 +59,6 @@ class RuntimeResources:
     def lanes(self) -> Lanes:
         """The shared thread pools. Components use them through `context.lanes`."""
         if self._lanes is None:
-            from lifecycle._lanes._lane_set import Lanes
-
             self._lanes = Lanes(self.lane_settings)
             if self._has_default_lanes:
                 self._lanes.use_default_limits_()
@@ -83,7 +75,5 @@ class RuntimeResources:
     def targets(self) -> MetadataTargets:
         """The registry shared by the runtime's metadata writers."""
         if self._targets is None:
-            from lifecycle._metadata._targets import MetadataTargets
-
             self._targets = MetadataTargets(self._target_capacity)
         return self._targets

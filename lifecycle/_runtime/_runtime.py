@@ -1,10 +1,9 @@
 """Entry points: `Runtime.run` for a whole process and `open_runtime` inside an existing Trio program."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
@@ -17,11 +16,7 @@ from lifecycle._util._logs import get_logger
 from ._config import RuntimeConfig, RuntimePlan
 from ._coordinator import RuntimeCoordinator, RuntimeHandle
 from ._resources import RuntimeResources
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from ._context import ServiceContext
+lazy from ._context import ServiceContext
 
 __all__ = ["Runtime", "RuntimeHandle", "open_runtime"]
 

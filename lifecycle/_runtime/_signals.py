@@ -1,9 +1,7 @@
 """SIGINT and SIGTERM handling: the first request starts a graceful shutdown, and later ones force it."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -12,11 +10,7 @@ from lifecycle._util._environment import simulated_environment
 from lifecycle._util._fork import save_signal_handlers
 
 from ._stop_requests import STOP_SIGNALS, RepeatFilter
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from ._watchdog import DeadlineWatchdog
+lazy from ._watchdog import DeadlineWatchdog
 
 
 def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None, *others: int) -> AsyncIterator[int]:

@@ -8,17 +8,13 @@ Design: The signal handler drops a repeat, so the event loop never sees it, and 
 A Python handler is itself late during a C call, so the watchdog also reports each signal when it arrives.
 """
 
-from __future__ import annotations
-
 import signal
 import time
+from collections.abc import Callable
 from itertools import zip_longest
 from math import inf
-from typing import TYPE_CHECKING, Final, Self, final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
+from types import FrameType
+from typing import Final, Self, final
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 

@@ -25,17 +25,16 @@ Rejected:
 - `sys.exit` or an exception. In a thread they end only that thread, and a normal exit would wait for the blocked code.
 """
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import signal
 import socket
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, NoReturn, Self, final
+from typing import NoReturn, Self, final
 
 import trio
 
@@ -44,9 +43,6 @@ from lifecycle._tasks._stack import thread_frames
 from lifecycle._util._thread_limit import on_thread_limit
 
 from ._stop_requests import RepeatFilter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 GRACE = 1.0
 """Seconds past the deadline in which a responsive event loop can produce the full shutdown report itself."""

@@ -1,7 +1,5 @@
 """The sans-I/O policy for overlapping runs and missed ticks."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Literal, TypeAlias, final
 

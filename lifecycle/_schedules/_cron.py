@@ -7,8 +7,6 @@ A zone is only ever asked to convert from UTC, which every `tzinfo` does correct
 portable: pytz then uses the local mean time of the 19th century, and libraries disagree about gaps and `fold`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, tzinfo

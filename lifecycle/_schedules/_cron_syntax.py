@@ -1,7 +1,5 @@
 """The spellings of cron expressions that `cronsim` refuses, or accepts with a surprising meaning."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

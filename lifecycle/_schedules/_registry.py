@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 import attrs
 
 from lifecycle._errors import ContractViolation, InvalidSchedule, OperationalError, schedule_in_use
+lazy from lifecycle._tasks._group import TaskGroup
+lazy from lifecycle._tasks._task import TaskHandle
 
-if TYPE_CHECKING:
-    from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._task import TaskHandle
-
-    from ._schedule import Schedule
-    from ._snapshot import ScheduleSnapshot
+lazy from ._schedule import Schedule
+lazy from ._snapshot import ScheduleSnapshot
 
 Registered = Literal["scheduled", "already_present"]
 

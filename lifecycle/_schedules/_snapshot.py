@@ -1,17 +1,13 @@
 """Schedule statistics."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 import attrs
 
 from lifecycle._metrics._histogram import Durations, Histogram
 
-if TYPE_CHECKING:
-    from ._backlog import RunBacklog
-    from ._run import ScheduledRun
-
+lazy from ._backlog import RunBacklog
+lazy from ._run import ScheduledRun
 
 ScheduleState = Literal["idle", "running", "paused", "stopping"]
 """The state of a schedule: not started, starting runs, paused, or waiting for its last runs."""

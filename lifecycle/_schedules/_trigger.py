@@ -4,8 +4,6 @@ Triggers are pure functions. Given the previous `TriggerState` and the current t
 the due ticks and the time of the next poll.
 """
 
-from __future__ import annotations
-
 import math
 from hashlib import blake2b
 from typing import ClassVar

@@ -1,8 +1,7 @@
 """Critical tasks, their failure records and their monitors."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, final
+from collections.abc import Awaitable, Callable
+from typing import Literal, final
 
 import attrs
 import trio
@@ -12,14 +11,9 @@ from lifecycle._tasks._task import TaskHandle, WatchedTask
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger, place
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle._report._outcomes import Outcome
-    from lifecycle._tasks._group import TaskGroup
-    from lifecycle._tasks._task import StopMode, TaskKind
-
+lazy from lifecycle._report._outcomes import Outcome
+lazy from lifecycle._tasks._group import TaskGroup
+lazy from lifecycle._tasks._task import StopMode, TaskKind
 
 CriticalKind = Literal["panicked", "exited_unexpectedly", "unrecoverable"]
 """The kind of failure: an unhandled exception, a service that returned early, or a manually recorded failure."""

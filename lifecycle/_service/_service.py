@@ -1,12 +1,11 @@
 """Service health (readiness and liveness) and shutdown requests."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from math import inf
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 import attrs
 import trio
@@ -14,21 +13,16 @@ import trio
 from lifecycle._errors import ContractViolation, OperationalError, TransitionRefused
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import get_logger
+lazy from lifecycle._runtime._context import ServiceContext
+lazy from lifecycle._runtime._coordinator import RuntimeHandle
+lazy from lifecycle._tasks._deadline import ShutdownDeadline
 
 from ._settings import ServiceSettings
 from ._state import next_state
 from ._tasks import ServiceTasks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from lifecycle._runtime._context import ServiceContext
-    from lifecycle._runtime._coordinator import RuntimeHandle
-    from lifecycle._tasks._deadline import ShutdownDeadline
-
-    from ._critical import CriticalFailure
-    from ._state import ServiceCall, ServiceState
-    from ._tasks import ServiceServer
+lazy from ._critical import CriticalFailure
+lazy from ._state import ServiceCall, ServiceState
+lazy from ._tasks import ServiceServer
 
 RecoveryPolicy = Literal["revoke_readiness", "fail", "fail_and_shutdown"]
 """The response to a critical failure: become unready, also mark the service failed, or also shut down."""

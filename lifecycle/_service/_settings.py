@@ -1,7 +1,5 @@
 """Service lifecycle settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import attrs

@@ -5,8 +5,6 @@
 Every state except `stopped` can also move to `failed`.
 """
 
-from __future__ import annotations
-
 from typing import Literal, get_args
 
 from lifecycle._errors import TransitionRefused

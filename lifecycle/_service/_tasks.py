@@ -1,8 +1,7 @@
 """The heartbeat and server tasks of a service, which keep running until all other tasks have drained."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol, final
+from collections.abc import Callable
+from typing import Protocol, final
 
 import trio
 
@@ -10,13 +9,9 @@ from lifecycle._tasks._task import TaskHandle
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._exceptions import leaves
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle._report._outcomes import Outcome
-    from lifecycle._runtime._context import ServiceContext
-    from lifecycle._tasks._group import TaskGroup
+lazy from lifecycle._report._outcomes import Outcome
+lazy from lifecycle._runtime._context import ServiceContext
+lazy from lifecycle._tasks._group import TaskGroup
 
 COMPONENT = "service-lifecycle"
 HEARTBEAT_EVERY = 1.0

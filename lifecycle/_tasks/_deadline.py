@@ -1,11 +1,8 @@
 """The shutdown deadline, which can only move earlier, and a cancel scope that follows it."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from math import inf, isnan
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -13,9 +10,6 @@ from lifecycle._errors import ContractViolation
 from lifecycle._util._callables import synchronous
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 MAX_CLEANUP_SECONDS = 1.0
 """Maximum seconds reserved for cleanup after the work deadline."""

@@ -3,27 +3,20 @@
 An operation does not own its tasks. They belong to a task group, which tracks and stops them.
 """
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from math import inf, isnan
-from typing import TYPE_CHECKING, Any, Literal, final
+from typing import Any, Literal, final
 
 import attrs
 import trio
 
 from lifecycle._errors import ContractViolation, operation_closed
 from lifecycle._util._durations import to_seconds
+lazy from lifecycle._report._outcomes import Outcome
 
 from ._task import StopMode, TaskHandle, TaskKind, enclosing_tasks
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle._report._outcomes import Outcome
-
-    from ._group import TaskGroup
-
+lazy from ._group import TaskGroup
 
 OperationOutcome = Literal["completed", "cancelled", "deadline_exceeded", "owner_cancelled", "panicked", "aborted"]
 """The outcome of one task of an operation."""

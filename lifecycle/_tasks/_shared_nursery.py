@@ -1,14 +1,10 @@
 """The nursery of a group's tasks without handles, which are cancelled together or not at all."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from contextvars import Context, copy_context
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 
 @final

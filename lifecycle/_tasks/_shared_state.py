@@ -1,9 +1,9 @@
 """State shared by all task groups of a runtime."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
@@ -11,18 +11,12 @@ from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import interrupted_error
 from lifecycle._util._logs import get_logger, place
+lazy from lifecycle._lanes._call import CallOwner
 
 from ._deadline import ShutdownDeadline
 from ._failed_runs import FailedRuns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from contextlib import AbstractContextManager
-
-    from lifecycle._lanes._call import CallOwner
-
-    from ._group import TaskGroup
-    from ._task import TaskRecord
+lazy from ._group import TaskGroup
+lazy from ._task import TaskRecord
 
 _log = get_logger("tenure.lifecycle")
 

@@ -1,19 +1,15 @@
 """Restricted handles that can start tasks in a group but cannot stop the group."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Awaitable, Callable
+from typing import final
 
 import trio
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+lazy from lifecycle._report._outcomes import Outcome
 
-    from lifecycle._report._outcomes import Outcome
-
-    from ._group import TaskGroup
-    from ._operation import Operation
-    from ._task import TaskHandle
+lazy from ._group import TaskGroup
+lazy from ._operation import Operation
+lazy from ._task import TaskHandle
 
 
 @final

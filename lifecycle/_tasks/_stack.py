@@ -1,16 +1,12 @@
 """Capture stack traces of suspended tasks and their worker threads."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading
 import traceback
 from types import FrameType
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    import trio
+lazy import trio
 
 MAX_FRAMES = 64
 """Maximum frames per stack. The innermost are kept."""

@@ -1,21 +1,15 @@
 """Task records and handles."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, final, get_args
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Literal, final, get_args
 
 import trio
 
 from lifecycle._errors import ContractViolation, TaskDidNotComplete
 from lifecycle._util._exceptions import split_cancelled, with_ordinary_errors
+lazy from lifecycle._report._outcomes import Outcome
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    from lifecycle._report._outcomes import Outcome
-
-    from ._group import TaskGroup
-
+lazy from ._group import TaskGroup
 
 StopMode = Literal["stop", "drain", "kill"]
 """A stop mode: finish the current work (`stop`), finish all accepted work (`drain`), or cancel now (`kill`)."""

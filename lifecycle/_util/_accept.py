@@ -1,7 +1,5 @@
 """The retry policy for `accept` errors, shared by all listeners."""
 
-from __future__ import annotations
-
 import errno
 from typing import final
 

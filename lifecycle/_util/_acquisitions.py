@@ -1,15 +1,10 @@
 """The tasks that are waiting to acquire a lock or a resource. A stop can cancel such a wait without losing work."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Generator
 
 import trio
 
 from ._context_manager import contextmanager
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 _since: dict[trio.lowlevel.Task | None, float] = {}
 

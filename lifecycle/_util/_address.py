@@ -1,7 +1,5 @@
 """Parse `host:port` addresses."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Final

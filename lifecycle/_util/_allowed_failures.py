@@ -1,14 +1,10 @@
 """The option `unread_failures` of a test: which errors it allows, and the line that would allow more."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Final, TypeAlias, cast, final
+from collections.abc import Iterable, Iterator
+from typing import Final, TypeAlias, cast, final
 
 from ._exception_tree import members, related_errors, relayed_failure
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 ErrorClasses: TypeAlias = tuple[type[BaseException], ...]
 

@@ -1,7 +1,5 @@
 """Read type annotations at run time: aliases, unions and the arguments of generic base classes."""
 
-from __future__ import annotations
-
 import builtins
 import sys
 import types

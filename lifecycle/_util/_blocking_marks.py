@@ -4,15 +4,11 @@ Put each such wait in `blocking_call`, or a timeout around it expires at once in
 `trio.to_thread.run_sync` by itself. In production there is no observer.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol, TypeAlias
 
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 CallKind: TypeAlias = Literal["thread", "file", "stop", "asyncio", "store", "boot", "process", "exit"]
 """A dedicated thread has a "stop". A child process has a "boot", its calls ("process") and an "exit"."""

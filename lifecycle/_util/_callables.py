@@ -3,17 +3,12 @@
 Only `is_async` is certain. Code that relies on `wraps_async` must also handle the other kind of result.
 """
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format
+from collections.abc import Callable
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, cast, get_origin
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
+from typing import Any, Final, cast, get_origin
 
 _MAX_LAYERS: Final = 32
 _RUNS_EVENT_LOOP: Final = frozenset({"run", "run_until_complete", "async_to_sync"})

@@ -1,7 +1,5 @@
 """Keep the contents of messages, replies and payloads out of `repr`, because they may be large or private."""
 
-from __future__ import annotations
-
 
 def class_only(value: object) -> str:
     """Show a value as its class, such as `<Login>`. Use it as `attrs.field(repr=class_only)`."""

@@ -3,15 +3,11 @@
 That of `contextlib` assigns to `__traceback__`, so it replaces an exception of a frozen class with an `AttributeError`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager
 from functools import wraps
-from typing import TYPE_CHECKING, final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from types import TracebackType
+from types import TracebackType
+from typing import final
 
 
 def contextmanager[**P, T](function: Callable[P, Generator[T]]) -> Callable[P, AbstractContextManager[T]]:

@@ -1,7 +1,5 @@
 """Read and write a plain socket without the wrappers of `trio.SocketStream`, which cost more than the system calls."""
 
-from __future__ import annotations
-
 import os
 from typing import Final, final
 

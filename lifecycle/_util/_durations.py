@@ -3,8 +3,6 @@
 These are separate functions, not overloads, so that type checkers derive `__init__` from an attrs converter.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import cast
 

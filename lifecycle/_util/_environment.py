@@ -9,19 +9,15 @@ own code can read, and random IDs, because its stores may outlive it. So no dela
 Look the environment up on each use. An object may be a module global, which all hosts and seeds share.
 """
 
-from __future__ import annotations
-
 import os
 import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from random import Random, SystemRandom
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, final
+from typing import Any, Final, NoReturn, Protocol, final
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-    from contextlib import AbstractContextManager
-
-    from outcome import Outcome
+lazy from outcome import Outcome
 
 
 class StoreConnection(Protocol):

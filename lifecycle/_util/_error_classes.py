@@ -15,17 +15,11 @@ Rejected:
   imported it by name would show its private path.
 """
 
-from __future__ import annotations
-
 import sys
+lazy from collections.abc import Callable
+lazy from typing import Any
 
 from ._frames import caller_frame
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
 
 _defining_modules: dict[object, str] = {}
 

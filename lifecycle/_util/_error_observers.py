@@ -6,18 +6,13 @@ given the exception. The test kit does not read the log for this, because applic
 These functions work in any thread, and do nothing in production. `UnseenFailures` has the rules.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Literal, Protocol, TypeAlias
+from collections.abc import Hashable
+from typing import Final, Literal, Protocol, TypeAlias
 
 import trio
 
 from _tenure.observation import OBSERVATIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
-
-    from _tenure.observation import Observation
+lazy from _tenure.observation import Observation
 
 Excuse: TypeAlias = Literal["declared", "possibly handled"]
 """The application has said that it expects the error, or a cancellation has cut short the code that was handling it."""

@@ -1,10 +1,6 @@
 """Walk the members, causes and contexts of an exception. Unlike `_exceptions`, this does not import Trio."""
 
-from __future__ import annotations
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+lazy from collections.abc import Callable, Iterable, Iterator
 
 
 def leaves(exc: BaseException) -> list[BaseException]:

@@ -1,24 +1,20 @@
 """Helpers for inspecting exception groups and cancellations."""
 
-from __future__ import annotations
-
 import operator
 import signal
 import sys
 import threading
+from collections.abc import Iterator
 from itertools import pairwise
 from traceback import walk_tb
 from types import FrameType, FunctionType, TracebackType
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import trio
 
 from ._callables import call_target
 from ._exception_tree import leaves as leaves, related as related
 from ._text import describe_error
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _TEST_TOOLS = ("_pytest.", "hypothesis.", "actors.testing.")
 """The packages that end a test with a `BaseException`. A supervisor that absorbed one would let the test pass."""

@@ -4,22 +4,18 @@ In the child, the signal handlers of Trio and Tenure are removed, registered des
 reset, and the parent's Trio runs are abandoned (see `_inherited_run`).
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading
+from collections.abc import Callable, Iterable
+from contextvars import ContextVar
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import trio
 
 from ._fork_files import close_in_child as close_in_child
 from ._inherited_run import abandon_runs
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextvars import ContextVar
 
 _ROOT: Final = Path(__file__).parents[2]
 _PACKAGES: Final = tuple(f"{path}/" for path in (Path(trio.__file__).parent, _ROOT / "lifecycle", _ROOT / "actors"))

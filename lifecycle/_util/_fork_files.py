@@ -1,7 +1,5 @@
 """Close registered files in a forked child. Unlike the rest of `_fork`, this does not import Trio."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Final, Protocol

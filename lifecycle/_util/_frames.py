@@ -1,12 +1,7 @@
 """Find a function's caller without `inspect`, which takes about as long to import as a whole Tenure package."""
 
-from __future__ import annotations
-
 import sys
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from types import FrameType
+lazy from types import FrameType
 
 
 def caller_frame() -> FrameType:

@@ -1,17 +1,14 @@
 """Give a unit of work its own context variables, so that nothing that it sets reaches the next one."""
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Awaitable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
 from functools import cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
+lazy import decimal
 
 from trio.lowlevel import current_task
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Coroutine, Generator
 
 _NOTHING: Final = object()
 _DECIMAL_SETTINGS: Final = attrgetter("prec", "rounding", "Emin", "Emax", "capitals", "clamp", "traps")
@@ -50,8 +47,6 @@ def template_context() -> Context:
 
 @cache
 def _decimal_variable() -> ContextVar[Any]:
-    import decimal
-
     probe = Context()
     probe.run(decimal.getcontext)
     return next(iter(probe), ContextVar[Any]("unused"))  # Python can be built to keep it per thread instead.

@@ -18,8 +18,6 @@ Trio has no API for this, so this module uses its private names. It changes them
 the child can still run synchronous code, but exits with an error when it returns to the event loop.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal
@@ -27,7 +25,8 @@ import sys
 import threading
 import traceback
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NoReturn, final
+from types import FrameType
+from typing import Any, Final, NoReturn, final
 from weakref import WeakSet
 
 import sniffio
@@ -36,9 +35,6 @@ import trio
 from ._exceptions import related
 from ._frames import caller_frame
 from ._trio_internals import find_internal, unsupported_error
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 _FEATURE: Final = "Detaching a forked child from its parent's Trio run"
 _CONTEXT: Final = "trio._core._run.GLOBAL_RUN_CONTEXT"

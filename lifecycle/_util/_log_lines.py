@@ -1,15 +1,11 @@
 """Keep an application's text from starting a line of the log, where it could pass for a record."""
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from logging import LogRecord
 
 from ._exception_tree import related
 from ._text import printable_lines
-
-if TYPE_CHECKING:
-    from logging import LogRecord
 
 INDENT: Final = "  "
 

@@ -1,9 +1,8 @@
 """Structured logging with component paths and trace IDs, through structlog or the standard library."""
 
-from __future__ import annotations
-
 import logging
 import sys
+from collections.abc import Mapping, MutableMapping
 from typing import TYPE_CHECKING, Any, Literal
 
 from ._exception_tree import members
@@ -11,9 +10,6 @@ from ._log_lines import guard_traceback, safe_message
 from ._repeated_tracebacks import SHORTEN
 from ._text import MAX_LINE, describe_error, printable, try_format
 from ._tracebacks import is_long_chain, with_traceback_text
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, MutableMapping
 
 Level = Literal["debug", "info", "warning", "error", "critical"]
 

@@ -1,15 +1,13 @@
 """Replace attributes and the wall clock of the process, for the duration of a test."""
 
-from __future__ import annotations
-
 import datetime
 import time
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from types import BuiltinFunctionType
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Generator
+lazy import time_machine
 
 _TIME_MACHINE_TARGETS: Final = (
     "clock_gettime",
@@ -41,8 +39,6 @@ def has_mocked_wall_clock() -> bool:
 @contextmanager
 def time_machine_travel(destination: float) -> Generator[Any]:
     """Travel during the block, and yield the traveler. Raises `ImportError` without time-machine."""
-    import time_machine
-
     originals = [(time, name, getattr(time, name)) for name in _TIME_MACHINE_TARGETS]
     originals.append((datetime, "datetime", datetime.datetime))
     travel = time_machine.travel(destination)

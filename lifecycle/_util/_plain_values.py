@@ -1,7 +1,5 @@
 """Convert decoded application data for display."""
 
-from __future__ import annotations
-
 import base64
 from datetime import datetime
 from math import isfinite

@@ -1,7 +1,5 @@
 """The overflow policies that both budgeted queues and actor mailboxes accept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Any
 

@@ -1,17 +1,13 @@
 """A logger wrapper that suppresses repeated warnings."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
-from typing import TYPE_CHECKING, final
+from collections.abc import Callable
+from typing import final
 
 import trio
 
 from ._logs import GuardedLogger, get_logger
 from ._recovery_log import RecoveryLog
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 INTERVAL = 30.0
 """Minimum seconds between two warnings with the same cause."""

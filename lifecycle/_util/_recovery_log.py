@@ -1,15 +1,11 @@
 """Log that something works again, after its failure was logged."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
 
 import trio
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._logs import GuardedLogger
+lazy from ._logs import GuardedLogger
 
 MAX_SUBJECTS: Final = 1024
 

@@ -4,17 +4,12 @@ A password can contain any character, and a mistyped string can put it anywhere.
 it shows the parts that it recognizes as an address, and nothing else.
 """
 
-from __future__ import annotations
-
 import os.path
 import re
+lazy from collections.abc import Iterable
+lazy from typing import Final
 
 from ._parse import unquoted
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from typing import Final
 
 _SCHEME: Final = r"(?:jdbc:)?[A-Za-z][\w+.-]{0,31}:(?://)?"
 _CHARACTER: Final = r"(?:[\w.~+$-]|%(?!3[ABDFabdf]|40)[0-9A-Fa-f]{2})"  # no ':', ';', '=', '?' or '@', even if encoded

@@ -3,17 +3,13 @@
 Every log record still has its exception, for error trackers and JSON formatters.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
+from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SHORTEN: Final = "tenure_shorten_traceback"
 """The attribute of a log record whose function replaces the traceback's text. The filter of `get_logger` removes it."""

@@ -1,7 +1,5 @@
 """Let a component tell which of its work dates from before the calling actor last restarted."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from itertools import count
 from typing import Final

@@ -3,14 +3,9 @@
 If one is all that ends a runtime, its caller gets the error, and a shutdown report in the log would only bury it.
 """
 
-from __future__ import annotations
-
-from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-    from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from typing import Any
 
 
 def is_setup_error(error: BaseException | None) -> bool:

@@ -6,17 +6,13 @@ runtime ends the process if a task outlives its deadline, which skips all other 
 Rejected: Ending the call at every shutdown deadline. Where the process goes on, that delayed a redelivery by 84 s.
 """
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from ._context_manager import contextmanager
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 MARGIN: Final = 0.1
 """The most seconds that a call leaves for the cleanup after it. A call that begins late leaves half of what remains."""

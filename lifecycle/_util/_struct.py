@@ -1,7 +1,5 @@
 """A re-export of msgspec's `Struct` with complete type annotations."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 __all__ = ["Struct", "asdict", "field", "replace"]

@@ -4,15 +4,11 @@ Design: After a pause, all timers are due at once. The loss of the lock then nee
 reach the leader's children, in which they would start new work. So they read the clock before each run and message.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, Self, final
+from typing import Final, Self, final
 
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _CURRENT: Final[ContextVar[Term | None]] = ContextVar("tenure_term", default=None)
 

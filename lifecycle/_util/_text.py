@@ -1,15 +1,10 @@
 """Make an application's text safe to show or store, whatever its characters and length."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
+lazy from collections.abc import Callable
+lazy from typing import Any, Final
 
 from ._exception_tree import is_plain_group, main_causes, members, relayed_failure
-
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any, Final
 
 MAX_LINE: Final = 2000
 MAX_TEXT: Final = 100_000

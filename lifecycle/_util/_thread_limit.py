@@ -1,13 +1,9 @@
 """Translate Python's error for a thread that the operating system refuses to start."""
 
-from __future__ import annotations
-
 import errno
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+from typing import Final
 
 NO_THREAD: Final = "cannot start a thread; raise the limit on processes (ulimit -u, pids.max, TasksMax) or on memory"
 

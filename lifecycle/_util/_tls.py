@@ -1,7 +1,5 @@
 """Explain failed TLS handshakes, for node links and store clients."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Final
 

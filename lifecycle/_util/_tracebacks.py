@@ -1,20 +1,16 @@
 """Show where an application's exception was raised, however its class behaves."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
 import traceback
+from collections.abc import Iterable
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final
+from types import FrameType
+from typing import Any, Final
 
 from ._exception_tree import is_worker_traceback, leaves, members, related
 from ._text import MAX_TEXT, describe_error, error_text, printable, try_format
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from types import FrameType
 
 TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
 _LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names

@@ -3,8 +3,6 @@
 No module may need one while it is imported. `tests/project/test_private_names.py` lists all that Tenure uses.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -8,22 +8,17 @@ Errors are compared by identity, because a test that has received one `KeyError`
 text. An error is kept only while it is pending, so the objects in its traceback are freed in a test that passes.
 """
 
-from __future__ import annotations
-
 import dis
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Hashable, Iterable, Iterator
+from typing import Final, NamedTuple, final
 
 from ._allowed_failures import assertion_in, is_instance, remote_identity
 from ._exception_tree import earlier_error, leaves, members, relayed_failure, walk_errors
 from ._text import MAX_LINE, describe_error, encodable, error_text
 from ._tracebacks import application_line
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Iterator
-
-    from ._allowed_failures import AllowedFailures
-    from ._error_observers import Excuse
+lazy from ._allowed_failures import AllowedFailures
+lazy from ._error_observers import Excuse
 
 MAX_PENDING: Final = 100_000
 MAX_EARLY: Final = 100

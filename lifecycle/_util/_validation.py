@@ -1,7 +1,5 @@
 """Checks for numeric settings. `is_integer` and `is_number` reject booleans, which Python treats as integers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf, isfinite
 from typing import TypeGuard

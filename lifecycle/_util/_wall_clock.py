@@ -1,20 +1,15 @@
 """Wall-clock time for the timestamps that messages carry between machines."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from contextlib import contextmanager
 from math import inf
 from time import time
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._environment import simulated_environment
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from lifecycle._util._environment import Environment
+lazy from lifecycle._util._environment import Environment
 
 RANDOM_SKEW_LAG: Final = 30.0
 """Seconds within which a clock notices the skew of a simulation's random fault. The replays that users have stored

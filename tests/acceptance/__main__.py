@@ -1,7 +1,5 @@
 """Run the long form of the acceptance suite, or selected scenarios of either form."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

@@ -1,7 +1,5 @@
 """The short scenarios for the application as an `App`. The longest come first, because they start in this order."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

@@ -1,7 +1,5 @@
 """The application in the form of an `App`, with default settings: four jobs, a cron schedule and the same entities."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The application, written as in the manual. It has no error handling beyond recording the outcome of each call."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterable, Awaitable, Callable
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """The checkers. Each is a pure function of a `History`, and yields one line of text per violation."""
 
-from __future__ import annotations
-
 from math import inf
 
 import attrs

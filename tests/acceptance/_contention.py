@@ -1,7 +1,5 @@
 """What open transactions may do to the calls and jobs that have their unique keys."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from math import inf
 

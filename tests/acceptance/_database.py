@@ -1,7 +1,5 @@
 """The application's own tables, in the PostgreSQL database of its store. The methods block."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 from tests.acceptance._events import ROWS, Read

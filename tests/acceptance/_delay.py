@@ -1,7 +1,5 @@
 """The bounded delay checker."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from itertools import groupby, pairwise

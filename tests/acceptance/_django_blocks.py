@@ -1,7 +1,5 @@
 """Django's `atomic` on a database in memory, which no store can join."""
 
-from __future__ import annotations
-
 import threading
 import time
 from contextlib import contextmanager, suppress

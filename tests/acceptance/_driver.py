@@ -1,7 +1,5 @@
 """The operator and service manager of one scenario. It works on real processes and on simulated ones."""
 
-from __future__ import annotations
-
 import time
 from contextlib import asynccontextmanager
 from itertools import count

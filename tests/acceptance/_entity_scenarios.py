@@ -1,7 +1,5 @@
 """The short scenarios for entities. The longest come first, because they start in this order."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

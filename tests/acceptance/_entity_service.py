@@ -1,7 +1,5 @@
 """The part of the application that serves and calls entities: two types, in two releases."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 

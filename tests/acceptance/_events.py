@@ -1,7 +1,5 @@
 """The format of a history: one JSON line per event, stamped with `time.monotonic`, which all processes share."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

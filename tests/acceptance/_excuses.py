@@ -4,8 +4,6 @@ Starts, SIGTERM, scripts, deploys and passivation are not faults. They excuse no
 of an `App`, an outage of the whole store excuses no repeat either.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 import attrs

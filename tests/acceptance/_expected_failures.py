@@ -1,7 +1,5 @@
 """The scenarios that the product fails today. Delete a row when its rule holds; its test fails until then."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

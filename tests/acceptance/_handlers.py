@@ -1,7 +1,5 @@
 """The body of every handler: do what the message says, and record the execution."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import Counter

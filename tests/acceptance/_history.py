@@ -1,7 +1,5 @@
 """The events of one scenario, paired up into processes, calls and handler executions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import pairwise
 from math import inf

@@ -1,7 +1,5 @@
 """The checker of the options of an `App`'s jobs. The rules are those of the model."""
 
-from __future__ import annotations
-
 from math import inf
 
 from tests.acceptance._contention import Contention

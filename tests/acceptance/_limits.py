@@ -4,8 +4,6 @@ A claim obeys its worker's own limit and the stored one, which heartbeats set to
 last.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from tests.acceptance._events import LIMITED_JOB

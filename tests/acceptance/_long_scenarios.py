@@ -1,7 +1,5 @@
 """The long form: each operation and fault alone under traffic, and then seeded mixtures."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

@@ -3,8 +3,6 @@
 There are few keys and rows, so that requests compete for them. A seed determines the requests, but not their timing.
 """
 
-from __future__ import annotations
-
 import time
 from itertools import count
 from math import ceil

@@ -4,8 +4,6 @@ After its imports, it prints where Tenure is, and waits. Standard input then sup
 so the time at which a process joins does not depend on how long the imports take on a busy machine.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """The part of the application that puts and handles jobs, on two channels and a tube."""
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from functools import partial

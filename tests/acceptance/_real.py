@@ -1,7 +1,5 @@
 """The platform of real processes, servers and proxies."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Carry out the steps of a `Request` in a process of the `App`, and record them."""
 
-from __future__ import annotations
-
 import time
 from math import inf
 

@@ -1,7 +1,5 @@
 """Run scenarios concurrently on real processes, and check their histories."""
 
-from __future__ import annotations
-
 import time
 import traceback
 from itertools import chain, zip_longest

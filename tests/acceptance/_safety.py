@@ -1,7 +1,5 @@
 """The safety checker: nothing that was accepted is lost, changed, reordered or applied twice."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import pairwise
 

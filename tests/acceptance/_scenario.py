@@ -1,7 +1,5 @@
 """The description of a scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import attrs

@@ -1,7 +1,5 @@
 """Read the deadlocks from a PostgreSQL server's log."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """The platform of simulated hosts. SQLite is private to a host, so its scenarios run as the deployment "cluster"."""
 
-from __future__ import annotations
-
 import logging
 import signal
 from collections import deque

@@ -1,7 +1,5 @@
 """The real stores of one scenario, and their faults. Every scenario has its own, so that it can break them."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """A history that a test of the checkers writes, event by event."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from tests.acceptance._checkers import check

@@ -1,7 +1,5 @@
 """The checker of the application's own transactions."""
 
-from __future__ import annotations
-
 from tests.acceptance._contention import KEY_WAIT
 from tests.acceptance._events import Completed, Deadlock, Read
 from tests.acceptance._excuses import START_WITHIN

@@ -1,7 +1,5 @@
 """The short scenarios for workers. The longest come first, because they start in this order."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import trio

@@ -1,7 +1,5 @@
 """Each checker accepts a good history and rejects each kind of bad one."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 

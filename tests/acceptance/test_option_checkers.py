@@ -1,7 +1,5 @@
 """The checkers of the option mixture detect their faults, and excuse no more than the manual does."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

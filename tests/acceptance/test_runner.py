@@ -1,7 +1,5 @@
 """A step of the wall clock earns a scenario a second run, but never excuses a violation."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

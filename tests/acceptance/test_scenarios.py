@@ -1,7 +1,5 @@
 """The short form: every scenario on real processes. They all run in one concurrent batch, and each is one test."""
 
-from __future__ import annotations
-
 import fcntl
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Scenarios in the simulator, with the same application, checkers and expected failures as on real processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._scale import scaled

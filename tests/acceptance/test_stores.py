@@ -1,7 +1,5 @@
 """A pause counts as an outage of SQLite only if the write lock is held."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

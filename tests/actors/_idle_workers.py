@@ -1,7 +1,5 @@
 """Actors that `test_wait_idle_components.py` runs in child processes."""
 
-from __future__ import annotations
-
 import os
 
 import trio

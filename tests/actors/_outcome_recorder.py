@@ -1,7 +1,5 @@
 """A class actor and a function actor that record the outcome of every message."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Any
 

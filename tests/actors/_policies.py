@@ -1,7 +1,5 @@
 """Every overflow policy of a mailbox, so that a new one is tested wherever the others are."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from actors import coalesce, drop_stale

@@ -1,18 +1,13 @@
 """Shared messages, actors and helpers for tests of the actor model."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import Actor, Child, Request, handles, one_for_one
-
-if TYPE_CHECKING:
-    from actors import Mailbox, Ref, System
-    from actors._model.core._cell import Cell
+from actors import Actor, Child, Mailbox, Ref, Request, System, handles, one_for_one
+from actors._model.core._cell import Cell
 
 
 class Crash(Exception):

@@ -1,7 +1,5 @@
 """Helpers for tests of actor trees: actors that log their lifecycle, and messages that control them."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar

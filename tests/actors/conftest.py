@@ -1,13 +1,8 @@
 """Fixtures for all tests of `actors`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
-if TYPE_CHECKING:
-    from actors import System
+lazy from actors import System
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """No name, key or error text of an application breaks a report."""
 
-from __future__ import annotations
-
 import json
 import logging
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Exceptions that do not derive from `Exception` are ordinary failures if they are no request to stop the program."""
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import signal

@@ -1,7 +1,5 @@
 """Each kind of callable in each place that takes a function."""
 
-from __future__ import annotations
-
 import functools
 import operator
 from unittest.mock import AsyncMock

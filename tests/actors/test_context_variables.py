@@ -1,7 +1,5 @@
 """Each unit of work starts from a fresh copy of its worker's context variables."""
 
-from __future__ import annotations
-
 import decimal
 import logging
 from contextvars import ContextVar

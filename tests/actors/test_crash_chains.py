@@ -1,7 +1,5 @@
 """A chain of crashes is described with bounded work and output, with its root cause and without message contents."""
 
-from __future__ import annotations
-
 import traceback
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Errors name an exception and its source line. Test outcomes and requests to exit propagate."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The local variables of a failed job are freed without the cycle collector."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

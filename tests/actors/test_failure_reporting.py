@@ -1,7 +1,5 @@
 """Every exception is logged, counted and attributed, and a healthy report means that accepted work was done."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

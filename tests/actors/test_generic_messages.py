@@ -1,7 +1,5 @@
 """Generic message classes, aliases and generic base classes, locally and wherever messages are serialized."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated, Any, Generic, Literal, Protocol, TypeAliasType, TypeVar
 from uuid import UUID

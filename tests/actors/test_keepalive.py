@@ -1,7 +1,5 @@
 """`LeaseKeepalive` and `WatchFollower`: a lease manager and a watch hub under a supervisor."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Stopped actors, crashed instances and abandoned asks are released."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import weakref

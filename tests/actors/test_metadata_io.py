@@ -1,7 +1,5 @@
 """`MetadataIo`: the metadata writer under a supervisor."""
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Whatever its class does, an application's exception fails only its own work, and each report shows where."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """An outage prints each traceback once in ten minutes, however many actors or schedules it fails."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

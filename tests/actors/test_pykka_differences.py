@@ -1,7 +1,5 @@
 """Each row of "Check these first" in the Pykka guide: Tenure's behavior, and the way to keep Pykka's."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """A schedule that has recovered does not spoil the stop of a service, but fails any other program."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The log says when something that has failed works again, and does not repeat its traceback."""
 
-from __future__ import annotations
-
 import logging
 import math
 import re

@@ -1,7 +1,5 @@
 """A terminated actor is freed without the cycle collector, and a ref that outlives it keeps working."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import weakref

@@ -1,7 +1,5 @@
 """`ScheduledTask`: a schedule under a supervisor."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A graceful shutdown of a busy component does not report its internal messages as dropped work."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from dataclasses import dataclass

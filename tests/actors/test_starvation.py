@@ -1,7 +1,5 @@
 """Timers and routers keep working under backpressure and restarts."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

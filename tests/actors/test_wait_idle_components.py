@@ -1,7 +1,5 @@
 """`System.wait_idle` beside Tenure's components, apps and child processes."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import sys

@@ -4,8 +4,6 @@
 signal. Each prints a line once its order is in the file.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """Helpers that run programs, generate input for the demo, and check its results."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

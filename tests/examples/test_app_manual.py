@@ -1,7 +1,5 @@
 """Run the program of docs/app.md under uvicorn and `tenure run`, from an installed wheel."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

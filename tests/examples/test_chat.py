@@ -1,7 +1,5 @@
 """The chat example on two processes, from an installed wheel, in headless Chromium."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """A new Django project and the Django example, run from an installed wheel."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """`examples.everything`: each of its six components crashes under load, and its checks detect a loss."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

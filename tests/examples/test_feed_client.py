@@ -1,7 +1,5 @@
 """The feed client example passes no input of a broken connection to the next instance."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

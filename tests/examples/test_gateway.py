@@ -1,7 +1,5 @@
 """`examples.gateway`, as a real process with real clients."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import struct

@@ -1,7 +1,5 @@
 """`examples.maintenance`: graceful shutdown, missed-tick policies, and the report of a stuck call."""
 
-from __future__ import annotations
-
 import re
 import signal
 

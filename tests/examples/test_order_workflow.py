@@ -1,7 +1,5 @@
 """The shop's order workflow under random kills, from an installed wheel."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`examples.rooms`, with clients on memory streams and a virtual clock."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

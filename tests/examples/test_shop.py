@@ -1,7 +1,5 @@
 """The shop example, copied out of the checkout and run from an installed wheel."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

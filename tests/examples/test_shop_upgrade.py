@@ -1,7 +1,5 @@
 """The shop opens a store that the shop of 0.6.0 wrote, whose entities had a class for each message."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Each example starts by its path and with `-m`, and stops at Ctrl-C without a traceback or a leftover process."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

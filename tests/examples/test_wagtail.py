@@ -1,7 +1,5 @@
 """Wagtail, which enqueues tasks inside its own transactions, with the manual's settings, a web server and a worker."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

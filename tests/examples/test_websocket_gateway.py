@@ -1,7 +1,5 @@
 """`examples.websocket_gateway` survives the trials of a TCP server: bad clients, no descriptors and a busy SIGTERM."""
 
-from __future__ import annotations
-
 import resource
 import signal
 from contextlib import ExitStack, suppress

@@ -1,23 +1,13 @@
 """Backends for the conformance suite, with a separate namespace per test."""
 
-from __future__ import annotations
-
 import secrets
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
-from leases import StoreLimits, open_store
+from leases import CoordinationStore, StoreLimits, open_store
+from leases.memory import MemoryStore
 
-from ._etcd import store_url
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore
-    from leases.memory import MemoryStore
-
-    from ._etcd import EtcdServer
+from ._etcd import EtcdServer, store_url
 
 LIMITS = StoreLimits(min_ttl=2)
 """The minimum TTL that etcd grants, which keeps expiry tests short."""

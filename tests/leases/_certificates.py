@@ -1,17 +1,12 @@
 """A certificate authority for TLS tests."""
 
-from __future__ import annotations
-
 import tempfile
 import weakref
+from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import trustme
-
-if TYPE_CHECKING:
-    from datetime import datetime
 
 
 @attrs.frozen

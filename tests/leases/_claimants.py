@@ -1,18 +1,12 @@
 """Simulated processes that contend for claims, each with its own client, manager and hub."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
-from leases import Claim, CoordinationStore, LeaseManager, MemoryClient, WatchHub
+from leases import Claim, CoordinationStore, LeaseHandle, LeaseManager, MemoryClient, WatchHub
+from leases.memory import MemoryFaults, MemoryStore
 from lifecycle._util._background import running as beside
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import LeaseHandle
-    from leases.memory import MemoryFaults, MemoryStore
 
 TTL = 6
 

@@ -5,8 +5,6 @@ version, on which the conformance tests are repeated. Each server listens on its
 directory, in memory if possible. The synchronous methods block, so that session fixtures can call them.
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import random
@@ -18,8 +16,9 @@ import threading
 import time
 import urllib.parse
 import weakref
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Self
 
 import trio
 
@@ -29,13 +28,8 @@ from tests._ports import free_ports
 from tests._scale import scaled
 from tests._temp_dirs import quick_place
 
+from ._certificates import Certificates
 from ._etcd_queries import EtcdFailed, EtcdQueries
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from typing import Self
-
-    from ._certificates import Certificates
 
 Binary = Literal["default", "alternate"]
 

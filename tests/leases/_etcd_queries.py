@@ -1,17 +1,14 @@
 """Direct etcd queries that bypass the client under test."""
 
-from __future__ import annotations
-
 import functools
 import http.client
 import json
 import ssl
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 
-if TYPE_CHECKING:
-    from ._certificates import Certificates
+from ._certificates import Certificates
 
 
 class EtcdFailed(Exception):

@@ -3,18 +3,14 @@
 Tests check actual writes against them.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from itertools import combinations, product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
 from leases import ArgumentRefused
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 OWN: Final = "own"
 """A lease granted for the object that writes the key."""

@@ -1,19 +1,14 @@
 """A loopback TCP proxy that simulates lost replies, half-open connections and slow servers."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
 
 _CHUNK = 65536
 

@@ -8,35 +8,32 @@ Each object under test gets its own wrapper from `StoreLog.store`, and all share
     assert log.violations(LEASE_KEYS, left=await log.look()) == []
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Literal
 
 import attrs
 
-from leases import NO_LEASE, Delete, DeletePrefix, Put
-from tests.leases._key_tables import OWN, KeyNotInTable
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import (
-        Action,
-        Compare,
-        CoordinationStore,
-        Get,
-        KeyValue,
-        LeaseGrant,
-        LeaseInfo,
-        List,
-        Page,
-        StoreLimits,
-        StoreStatus,
-        TransactionResult,
-        WatchStream,
-    )
-    from tests.leases._key_tables import KeyTable
+from leases import (
+    NO_LEASE,
+    Action,
+    Compare,
+    CoordinationStore,
+    Delete,
+    DeletePrefix,
+    Get,
+    KeyValue,
+    LeaseGrant,
+    LeaseInfo,
+    List,
+    Page,
+    Put,
+    StoreLimits,
+    StoreStatus,
+    TransactionResult,
+    WatchStream,
+)
+from tests.leases._key_tables import OWN, KeyNotInTable, KeyTable
 
 WriteCall = Literal["put", "create", "delete", "delete_prefix", "transact", "commit", "revoke"]
 

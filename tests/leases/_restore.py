@@ -1,7 +1,5 @@
 """Back up a memory store and restore it under its open clients."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 from leases import NO_LEASE, Delete, Put

@@ -1,18 +1,11 @@
 """Simulated processes on one embedded store, each with a running watch hub."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
-from leases import MemoryClient, WatchHub
+from leases import CoordinationStore, HubSettings, MemoryClient, WatchHub
 from leases.memory import MemoryStore
 from lifecycle._util._background import running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import CoordinationStore, HubSettings
 
 
 @asynccontextmanager

@@ -1,21 +1,16 @@
 """Session-wide servers and per-backend store fixtures."""
 
-from __future__ import annotations
-
 import inspect
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
 
 import pytest
 import trio.testing
 
+lazy from leases import CoordinationStore
+
 from ._backends import ETCD, MEMORY, Backend
 from ._etcd import EtcdServer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore
 
 
 @pytest.fixture(scope="session")

@@ -1,11 +1,10 @@
 """Cancellation at every step, combined with every store fault, leaks no handles or keys."""
 
-from __future__ import annotations
-
-from contextlib import asynccontextmanager
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from itertools import product
-from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
+from typing import Literal, NamedTuple, get_args
 
 import pytest
 import trio
@@ -17,10 +16,6 @@ from tests._scale import FULL, scaled
 
 from ._claimants import TTL, Process, keys, process
 from .claims.test_faults import CancelAtStep
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
 
 Kind = Literal["grant", "register", "claim", "mutex", "election", "member"]
 

@@ -1,9 +1,6 @@
 """Exception propagation and cleanup in the package's context managers."""
 
-from __future__ import annotations
-
-from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
 import pytest
 import trio
@@ -28,9 +25,6 @@ from leases import (
 from leases.memory import MemoryStore
 
 from ._claimants import TTL, Process, keys, process
-
-if TYPE_CHECKING:
-    from contextlib import AbstractAsyncContextManager
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

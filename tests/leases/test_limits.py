@@ -1,7 +1,5 @@
 """Leases, claims, membership and payloads at a store's limits."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

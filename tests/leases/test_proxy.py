@@ -1,25 +1,19 @@
 """The fault-injecting TCP proxy used by these tests."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
 from actors.testing import eventually
 
+from ._etcd import EtcdServer
 from ._proxy import open_proxy
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from ._etcd import EtcdServer
-
-    Connect = Callable[[str], Awaitable[trio.SocketStream]]
+Connect = Callable[[str], Awaitable[trio.SocketStream]]
 
 
 @pytest.fixture

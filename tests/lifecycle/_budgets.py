@@ -1,11 +1,6 @@
 """Helpers for budget and queue tests."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from lifecycle import Budget
+from lifecycle import Budget
 
 
 class Clock:

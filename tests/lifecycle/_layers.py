@@ -1,11 +1,8 @@
 """File layers that omit a sync, to check that durability tests detect it."""
 
-from __future__ import annotations
+from typing import Any, cast
 
-from typing import TYPE_CHECKING, Any, cast
-
-if TYPE_CHECKING:
-    from lifecycle import FileLayer
+from lifecycle import FileLayer
 
 
 class _SkippingProxy:

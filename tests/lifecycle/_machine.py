@@ -1,7 +1,5 @@
 """A fake `LocalMachine` backed by strings."""
 
-from __future__ import annotations
-
 import attrs
 
 

@@ -1,7 +1,5 @@
 """Metadata test helpers, including a store whose writes can be paused or failed."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections import defaultdict

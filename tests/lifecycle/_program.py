@@ -1,7 +1,5 @@
 """The common part of the programs that tests run to check signals and process exit."""
 
-from __future__ import annotations
-
 from lifecycle import ShutdownReport
 from tests._subprocess import Child
 

@@ -1,7 +1,5 @@
 """Schedule test helpers: recording jobs, an adjustable wall clock and a driver."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager

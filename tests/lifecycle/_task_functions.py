@@ -1,7 +1,5 @@
 """Task functions, gated blocking calls and other helpers for runtime tests."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Fixtures for the lifecycle tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from textwrap import dedent

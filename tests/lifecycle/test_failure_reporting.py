@@ -1,7 +1,5 @@
 """Failures are logged and counted, even when they race with cancellation."""
 
-from __future__ import annotations
-
 import threading
 import time
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """An application's text cannot start a line of the log, and so cannot pass for a record."""
 
-from __future__ import annotations
-
 import copy
 import logging
 import pickle

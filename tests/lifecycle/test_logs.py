@@ -1,7 +1,5 @@
 """Structured logging through the standard library and structlog."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Generator
 from contextlib import contextmanager

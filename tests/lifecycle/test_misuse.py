@@ -1,7 +1,5 @@
 """Waits that cannot end, and other misuse, raise at the call."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """The shutdown report: aggregated totals, JSON and text rendering."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each field of a shutdown report takes part in equality and in its JSON."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """Shared backoff, validation and address helpers."""
 
-from __future__ import annotations
-
 from math import inf, nan
 
 import pytest

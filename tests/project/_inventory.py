@@ -1,7 +1,5 @@
 """List the modules, exports, classes and commands of Tenure."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import importlib

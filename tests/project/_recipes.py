@@ -1,7 +1,5 @@
 """Load the actors of a how-to guide, so that a test can run them against faults."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from types import ModuleType

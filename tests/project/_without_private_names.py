@@ -1,7 +1,5 @@
 """The program that `test_private_names` runs on a Trio without private names. It prints each feature's result."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

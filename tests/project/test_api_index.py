@@ -1,7 +1,5 @@
 """API.md matches the docstrings, and the reference pages lead to it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

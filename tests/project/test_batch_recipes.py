@@ -1,7 +1,5 @@
 """The manual's batch programs deliver everything at real size. `test_run_a_batch.py` interrupts them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The chart of the performance page shows the figures of its tables, to scale."""
 
-from __future__ import annotations
-
 from xml.etree import ElementTree as ET
 
 import pytest

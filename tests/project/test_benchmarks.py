@@ -1,7 +1,5 @@
 """The benchmark harness. No speed is asserted, and `make bench ARGS=--quick` checks the commands."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Each change in "Change a method" of `change-stored-data.md` does to a stored reminder what the guide says."""
 
-from __future__ import annotations
-
 import sys
 from datetime import timedelta
 from types import ModuleType

@@ -1,7 +1,5 @@
 """`.ci/run` and the Makefile on a tiny suite: checks fail early, and failed tests are labeled but still fail."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

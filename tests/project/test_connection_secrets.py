@@ -1,7 +1,5 @@
 """No spelling of a connection string, valid or not, puts its secret into an error, a log or a command's output."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import traceback

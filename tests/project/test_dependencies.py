@@ -1,7 +1,5 @@
 """pyproject.toml declares every package that Tenure imports."""
 
-from __future__ import annotations
-
 import ast
 import sys
 import tomllib

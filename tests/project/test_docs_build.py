@@ -1,7 +1,5 @@
 """The Sphinx build succeeds, links names to the right entries, and shows nothing internal."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

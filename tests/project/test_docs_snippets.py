@@ -3,8 +3,6 @@
 `test_tutorial.py` runs the commands, and the files that they use.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import re
 from functools import cache

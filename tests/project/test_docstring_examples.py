@@ -4,8 +4,6 @@ An example is the literal block after `Example::`. It may use `trio`, `attrs`, a
 the package that exports it. One that awaits runs in Trio, with a running `system`.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

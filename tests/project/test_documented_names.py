@@ -1,7 +1,5 @@
 """The names that the user docs of the latest release show still exist, so a program that follows them still starts."""
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
 from pathlib import Path

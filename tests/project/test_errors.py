@@ -1,7 +1,5 @@
 """The rules that all public exceptions follow."""
 
-from __future__ import annotations
-
 import copy
 import importlib
 import inspect

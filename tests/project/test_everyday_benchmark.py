@@ -1,7 +1,5 @@
 """Both sides of each everyday use do their work. No speed is asserted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

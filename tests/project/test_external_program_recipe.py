@@ -1,7 +1,5 @@
 """The guide's supervisor of an external program, with real processes and signals."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The guides' actors survive the faults that first drafts run into, and the limits that the guides state are real."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """The configurations for GitHub Actions and Read the Docs agree with the scripts and the Makefile."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -1,7 +1,5 @@
 """Run the blocks of the how-to guides that need a process manager or system directories, with those replaced."""
 
-from __future__ import annotations
-
 import configparser
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Links between the repository's pages lead to a file and a heading that exist, also outside the manual."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from functools import cache

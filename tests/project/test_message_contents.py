@@ -1,7 +1,5 @@
 """Errors and public records do not show the contents of the messages that they hold."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import pickle

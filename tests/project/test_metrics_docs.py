@@ -1,7 +1,5 @@
 """The metric tables, alert rules and Grafana dashboard match the exported metrics."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The mutation table matches the source and the tests, and its runner counts only real failures as kills."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

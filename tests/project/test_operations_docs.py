@@ -1,7 +1,5 @@
 """The operations pages quote Tenure's actual errors and log messages, and their commands work."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

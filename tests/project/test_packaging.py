@@ -1,7 +1,5 @@
 """The wheel's contents, a standalone installation, and the extras."""
 
-from __future__ import annotations
-
 import configparser
 import os
 import re

@@ -1,7 +1,5 @@
 """The tool that writes sql/ keeps every script whole, and reports every difference."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Every block of code in the README runs."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

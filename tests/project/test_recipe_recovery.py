@@ -4,8 +4,6 @@ Each scenario runs the text of one program in a simulation. It replaces addresse
 input, but never the supervisors, so those under test are the ones that a reader would copy.
 """
 
-from __future__ import annotations
-
 from argparse import Namespace
 from contextlib import suppress
 from functools import partial

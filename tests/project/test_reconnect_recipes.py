@@ -4,8 +4,6 @@ The tests use the strategy of the page, with its client or with a function actor
 network.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import signal

@@ -1,7 +1,5 @@
 """The tests of rolling upgrades have the code of every release, or CI fails."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._releases import RELEASES, extract_release, write_release

@@ -1,7 +1,5 @@
 """The intended differences of `tests/actors/app/routes` agree with the manual, and each is asserted."""
 
-from __future__ import annotations
-
 import inspect
 import re
 

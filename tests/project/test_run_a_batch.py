@@ -3,8 +3,6 @@
 A named pipe is an item that takes as long as the test wants: a member reads it until the test closes the other end.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The service that the manual offers as a first draft survives what its page promises."""
 
-from __future__ import annotations
-
 import runpy
 import signal
 import sys

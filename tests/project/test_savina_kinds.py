@@ -1,7 +1,5 @@
 """The Savina benchmark measures the kind of actor that each figure names. No speed is asserted."""
 
-from __future__ import annotations
-
 from inspect import iscoroutinefunction
 
 import pytest

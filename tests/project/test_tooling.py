@@ -1,7 +1,5 @@
 """The import rules, the Makefile, the CI scripts and the test markers."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

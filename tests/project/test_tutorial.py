@@ -1,7 +1,5 @@
 """Follow each page that has commands as a reader would. Each tutorial part gets the earlier parts' files."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -3,8 +3,6 @@
 The first three inject random faults for `--seconds`, first in virtual time and then against real servers.
 """
 
-from __future__ import annotations
-
 import argparse
 import faulthandler
 import random

@@ -3,8 +3,6 @@
 Processes are simulated on the embedded store, and real on etcd with Redis.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager

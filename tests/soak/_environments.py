@@ -1,7 +1,5 @@
 """The soak environments: an embedded store in virtual time, or etcd with a proxy for each process."""
 
-from __future__ import annotations
-
 import http.client
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Conformance rows A117 and A118 at full size, on real etcd and Redis. The test suite runs smaller versions."""
 
-from __future__ import annotations
-
 from benchmarks._common._harness import interleave
 from benchmarks.channels._cases import fleet, large_cases, sizes_of
 from benchmarks.channels._servers import servers

@@ -1,7 +1,5 @@
 """The invariants of leases, claims and ids, the outages that justify a loss, and violation reports."""
 
-from __future__ import annotations
-
 from bisect import bisect, insort
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Generator

@@ -1,7 +1,5 @@
 """The workload of one lease soak process: hold leases, contend for a claim and allocate ids."""
 
-from __future__ import annotations
-
 import gc
 from contextlib import suppress
 from math import inf

@@ -1,7 +1,5 @@
 """One run of the lease soak, with its leak checks."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

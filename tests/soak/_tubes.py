@@ -4,8 +4,6 @@ Each round uses different settings and a new directory. It ends by listing the j
 draining them in order.
 """
 
-from __future__ import annotations
-
 import logging
 import traceback
 from collections.abc import Callable

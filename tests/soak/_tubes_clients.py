@@ -1,10 +1,7 @@
 """Tube clients that send random commands and disconnect at random."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -19,10 +16,8 @@ from actors.tubes import (
     TubeRefused,
     TubeTimedOut,
 )
-
-if TYPE_CHECKING:
-    from tests.soak._tubes_history import Job, JobHistory
-    from tests.soak._tubes_servers import SoakServer
+from tests.soak._tubes_history import Job, JobHistory
+from tests.soak._tubes_servers import SoakServer
 
 TUBES = tuple(f"tube-{number}" for number in range(6))
 TTRS = (1, 2, 30)

@@ -1,21 +1,17 @@
 """A model of the jobs that clients have observed, which detects contradictions."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable, Generator, Mapping
 from contextlib import contextmanager
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from random import Random
+from typing import Any
 
 import attrs
 import trio
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Mapping
-    from random import Random
-
-    from actors.tubes import TubeJob
-    from tests.soak._ledger import Ledger
+from actors.tubes import TubeJob
+from tests.soak._ledger import Ledger
 
 SIZES = (0, 10, 100, 1000, 10_000)
 

@@ -1,7 +1,5 @@
 """The tube servers of the soak: a real process, or an in-process server in virtual time."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -1,18 +1,12 @@
 """The channel soak passes in virtual time and detects injected bugs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
+from actors.mq._consumer._progress import UnackedMessage
 from actors.mq._consumer._ready_queue import ReadyQueue
 from actors.mq._producer._commit_tracker import CommitTracker
+from actors.mq._producer._send_buffer import WriteBatch
 from tests.soak._channels import soak_channels
-
-if TYPE_CHECKING:
-    from actors.mq._consumer._progress import UnackedMessage
-    from actors.mq._producer._send_buffer import WriteBatch
 
 SEED = 5
 

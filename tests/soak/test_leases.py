@@ -1,7 +1,5 @@
 """The lease soak passes in virtual time and detects injected bugs."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

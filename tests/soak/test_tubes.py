@@ -1,17 +1,11 @@
 """The tube soak passes in virtual time and detects injected bugs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState
 from actors.tubes._wal._buffer import WalBuffer
 from tests.soak._tubes import soak_tubes
-
-if TYPE_CHECKING:
-    from actors.tubes._job_store._tube import ClientState
 
 SEED = 5
 

@@ -1,7 +1,5 @@
 """`actors.aio` keeps the types of refs, messages and replies."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import assert_type
 

@@ -1,7 +1,5 @@
 """`enqueue` takes exactly the arguments of the job's function, and an app's refs keep their message types."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import assert_type

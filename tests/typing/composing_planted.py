@@ -1,7 +1,5 @@
 """The types of `System.enter`, `as_leader`, state files and the components, and mistakes that both checkers report."""
 
-from __future__ import annotations
-
 from tempfile import TemporaryDirectory
 from typing import assert_type
 

@@ -1,7 +1,5 @@
 """Entities keep the types of messages, replies and state, also through `actors.aio`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial

@@ -1,13 +1,6 @@
 """Invalid uses of `leases`. Both type checkers must report exactly the marked lines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from leases import NO_LEASE, Compare, Get, MemberInfo, Put, open_leases
-
-if TYPE_CHECKING:
-    from leases import CoordinationStore, Leases
+from leases import NO_LEASE, Compare, CoordinationStore, Get, Leases, MemberInfo, Put, open_leases
 
 
 async def holding(leases: Leases) -> None:

@@ -1,7 +1,5 @@
 """The types of methods as messages, and mistakes that both checkers must report."""
 
-from __future__ import annotations
-
 from typing import assert_type
 
 from actors import Actor, Call, Child, DeferredReply, Ref, System, Terminated, Topic, handles, method, one_for_one

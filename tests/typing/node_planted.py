@@ -1,14 +1,7 @@
 """Invalid uses of `actors.node`. Both type checkers must report exactly the marked lines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from actors.node import NodeSettings
+from actors.node import Node, NodeSettings
 from tests.typing.node_surface import Account, Close, Deposit
-
-if TYPE_CHECKING:
-    from actors.node import Node
 
 
 async def mistakes(node: Node) -> None:

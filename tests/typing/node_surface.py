@@ -1,7 +1,5 @@
 """Valid uses of `actors.node`. Both type checkers must accept this file."""
 
-from __future__ import annotations
-
 from typing import assert_type
 
 import attrs

@@ -1,7 +1,5 @@
 """The types of `per_key` and `PerKey`, and mistakes that both checkers must report."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import assert_type
 

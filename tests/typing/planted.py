@@ -1,20 +1,24 @@
 """Invalid uses of `actors`. Both type checkers must report exactly the marked lines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import attrs
 
 from actors import (
     Actor,
+    AnyRef,
     Child,
+    DeadLetter,
     DeferredReply,
     Group,
     Inbox,
+    Lagged,
     Mailbox,
+    Pool,
     Ref,
     Request,
+    Router,
+    Supervision,
+    System,
+    Terminated,
     Topic,
     handles,
     one_for_one,
@@ -35,9 +39,6 @@ from tests.typing.surface import (
     prices,
     simulation,
 )
-
-if TYPE_CHECKING:
-    from actors import AnyRef, DeadLetter, Lagged, Pool, Router, Supervision, System, Terminated
 
 
 @attrs.frozen

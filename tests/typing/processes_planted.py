@@ -1,16 +1,8 @@
 """Invalid uses of actors in other processes. Both type checkers must report exactly the marked lines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from actors import Child
-from actors.node import in_process
+from actors import Child, System
+from actors.node import Node, in_process
 from tests.typing.surface import Account, Close, Price, meter
-
-if TYPE_CHECKING:
-    from actors import System
-    from actors.node import Node
 
 
 async def processes(system: System, node: Node) -> None:

@@ -1,17 +1,10 @@
 """Valid uses of actors in other processes. Both type checkers must accept this file."""
 
-from __future__ import annotations
+from typing import assert_type
 
-from typing import TYPE_CHECKING, assert_type
-
-from actors import Child, Pool, Ref, one_for_one
-from actors.node import in_process
-from tests.typing.surface import Account, Close, Deposit, desk, meter
-
-if TYPE_CHECKING:
-    from actors import System, Terminated
-    from actors.node import Node
-    from tests.typing.surface import Note
+from actors import Child, Pool, Ref, System, Terminated, one_for_one
+from actors.node import Node, in_process
+from tests.typing.surface import Account, Close, Deposit, Note, desk, meter
 
 
 async def processes(system: System) -> None:

@@ -1,14 +1,7 @@
 """Invalid uses of `lifecycle`. Both type checkers must report exactly the marked lines."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from lifecycle import BudgetedQueue, FixedRate, Operation, RuntimeConfig, Schedule
+from lifecycle import Budget, BudgetedQueue, FixedRate, Operation, RuntimeConfig, Schedule, ServiceContext, TaskHandle
 from tests.typing.runtime_surface import count, measure
-
-if TYPE_CHECKING:
-    from lifecycle import Budget, ServiceContext, TaskHandle
 
 
 async def tasks(context: ServiceContext) -> None:

@@ -1,7 +1,5 @@
 """Valid uses of `lifecycle`. Both type checkers must accept this file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import assert_type
 

@@ -1,7 +1,5 @@
 """The types of `actors.run` and of a pool's batches, and mistakes that both checkers must report."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import assert_type
 

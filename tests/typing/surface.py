@@ -1,9 +1,8 @@
 """Valid uses of `actors`. Both type checkers must accept this file."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, ClassVar, Literal, TypeVar, assert_type
+from typing import ClassVar, Literal, TypeVar, assert_type
 
 import attrs
 import trio
@@ -48,11 +47,7 @@ from actors import (
     rest_for_one,
 )
 from actors.testing import FaultPlan, Probe, eventually, open_probe, simulated
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from lifecycle import ServiceContext, ShutdownReport
+from lifecycle import ServiceContext, ShutdownReport
 
 T = TypeVar("T")
 

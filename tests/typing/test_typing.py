@@ -1,14 +1,11 @@
 """Both type checkers, in strict mode, report exactly the marked errors."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re
 import subprocess
 import sys
 from pathlib import Path
-from typing import TypeAlias
 
 import pytest
 
@@ -36,7 +33,7 @@ FILES = (
 )
 MARK = re.compile(r"#\s*BAD\b")
 
-Place: TypeAlias = "tuple[str, int]"
+type Place = tuple[str, int]
 """A file and the first line of a statement. A decorator and its `def` count as one location."""
 
 

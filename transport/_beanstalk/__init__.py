@@ -4,8 +4,6 @@ Feed received bytes to a `CommandParser` to get immutable command objects. Inval
 `Refused` that carries the error reply, so a server can answer pipelined commands in order.
 """
 
-from __future__ import annotations
-
 from ._commands import (
     Bury as Bury,
     Command as Command,

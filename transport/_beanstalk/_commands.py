@@ -4,8 +4,6 @@ The parser validates numbers and names, and produces `Refused` for invalid input
 integer seconds, and tube names are raw bytes.
 """
 
-from __future__ import annotations
-
 from typing import Final, TypeAlias
 
 from lifecycle._util._contents import struct_repr

@@ -5,11 +5,10 @@ its number like other commands, nothing may follow the number of `reserve-with-t
 whole word.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Mapping
 from operator import gt
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lifecycle._util._struct import Struct
 
@@ -42,11 +41,7 @@ from ._commands import (
     Use,
     Watch,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from ._commands import Command
+lazy from ._commands import Command
 
 LONGEST_NAME: Final = 200
 """The maximum length of a tube name in bytes."""

@@ -1,14 +1,10 @@
 """Incremental parsing of a client's byte stream."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from ._commands import BAD_FORMAT, EXPECTED_CRLF, JOB_TOO_BIG, Put, Refused, RefusedPut
 from ._lines import PutHeader, read_line
-
-if TYPE_CHECKING:
-    from ._commands import Command
+lazy from ._commands import Command
 
 LONGEST_LINE: Final = 224
 """The maximum length of a command line in bytes, including CRLF."""

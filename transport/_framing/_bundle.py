@@ -3,8 +3,6 @@
 The upper four bits of a length are the record type. Type 0 is a control frame; the link handles the others.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Serialization errors. Invalid input from a peer always raises a subclass of `Refused`."""
 
-from __future__ import annotations
-
 from lifecycle._util._error_classes import export_errors
 from transport._errors import TransportError
 

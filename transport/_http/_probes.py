@@ -1,19 +1,15 @@
 """Liveness, readiness and drain endpoints."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, final
+from typing import final
+
+lazy from lifecycle import ServiceLifecycle
 
 from ._request import json_body
 from ._server import HttpServer
 from ._settings import HttpSettings
-
-if TYPE_CHECKING:
-    from lifecycle import ServiceLifecycle
-
-    from ._routes import HttpPage
+lazy from ._routes import HttpPage
 
 
 @final

@@ -1,17 +1,13 @@
 """Route requests by path and method, and authenticate POST requests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 
 from ._request import HttpRequest, HttpResponse, error_response
-
-if TYPE_CHECKING:
-    from ._admin_token import AdminToken
+lazy from ._admin_token import AdminToken
 
 HttpPage = Callable[[], tuple[int, str, bytes]]
 """A synchronous HTTP handler that returns the status, content type and body.

@@ -1,7 +1,5 @@
 """HTTP server settings and their validation."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator
 

@@ -3,11 +3,9 @@
 The `Host` and `Origin` headers of every request are checked, to block DNS rebinding and cross-origin access.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -21,9 +19,7 @@ from transport._websocket._handshake import BadRequestError, Headers, accept_hea
 from ._request import HttpRequest, HttpResponse, error_response
 from ._settings import without_brackets
 from ._socket import HttpSocket
-
-if TYPE_CHECKING:
-    from ._admin_token import AdminToken
+lazy from ._admin_token import AdminToken
 
 HttpView = Callable[[HttpRequest], Awaitable[HttpResponse]]
 """An async HTTP handler with a 10-second timeout. An exception is logged and produces status 500."""

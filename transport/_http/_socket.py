@@ -3,21 +3,17 @@
 The reading task answers a ping before it reads on, so a client that ignores the pongs cannot make them pile up.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 from wsproto.frame_protocol import CloseReason
+lazy from trio.abc import Stream
+lazy from wsproto.events import Ping
 
 from transport._errors import SocketClosed
 from transport._websocket._frames import PONG, TEXT, Close, Decoder, encode, encode_close
-
-if TYPE_CHECKING:
-    from trio.abc import Stream
-    from wsproto.events import Ping
 
 MAX_MESSAGE_LENGTH: Final = 65536
 """Maximum characters in a received message."""

@@ -1,7 +1,5 @@
 """Limits on the WebSocket frames that carry no data, which a limit on the size of messages does not bound. Sans-I/O."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final, final
 

@@ -4,10 +4,9 @@ Rejected: Encoding messages with wsproto. That costs more than the rest of a pus
 hub that broadcasts its backlog. A server's frame is only a header and the data.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable, Iterator
+from typing import Final, final
 
 import attrs
 from wsproto.connection import SERVER, Connection, ConnectionState
@@ -16,9 +15,6 @@ from wsproto.extensions import Extension
 from wsproto.frame_protocol import CloseReason, Opcode, RsvBits
 
 from ._frame_limits import FrameLimits
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 _FINAL_FRAGMENT: Final = 0x80
 TEXT, BINARY, PING, PONG = (_FINAL_FRAGMENT | each for each in (Opcode.TEXT, Opcode.BINARY, Opcode.PING, Opcode.PONG))

@@ -1,18 +1,13 @@
 """The HTTP request that opens a WebSocket, and the responses to it. Sans-I/O."""
 
-from __future__ import annotations
-
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import h11
 from wsproto.utilities import generate_accept_token
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 MAX_REQUEST: Final = 16384
 """The bytes of the request line and the headers."""

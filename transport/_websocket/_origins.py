@@ -3,8 +3,6 @@
 Rejected: Admitting an origin that matches the Host header. With DNS rebinding, a foreign page controls both.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

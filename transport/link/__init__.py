@@ -5,8 +5,6 @@ payloads do not block small messages. `Links` keeps one link per peer, a `Dialer
 `Acceptor` listens. The handshake, queues, flow control and failure detector are sans-I/O; `_driver` runs them.
 """
 
-from __future__ import annotations
-
 from ._address import Address, TcpAddress, UnixAddress
 from ._errors import (
     FrameTooLarge,

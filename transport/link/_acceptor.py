@@ -1,11 +1,10 @@
 """Accept incoming connections from peers."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import ssl
 
 import trio
 
@@ -21,13 +20,9 @@ from .._errors import ListenFailed, TransportError, accept_failed
 from ._address import TcpAddress, UnixAddress, check_protection, listen
 from ._errors import HandshakeFailed
 from ._tls import encrypted
-
-if TYPE_CHECKING:
-    import ssl
-
-    from ._address import Address
-    from ._link import Link
-    from ._links import Links
+lazy from ._address import Address
+lazy from ._link import Link
+lazy from ._links import Links
 
 TLS_TIMEOUT: Final = 5.0
 """Seconds for the TLS handshake."""

@@ -1,13 +1,10 @@
 """Link addresses, socket and TLS setup, and transport security checks."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import socket
 import ssl
 import stat
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -21,9 +18,7 @@ from lifecycle._util._thread_limit import on_thread_limit
 
 from ._errors import HandshakeFailed, InsecureRefused, LinkSettingsInvalid
 from ._tls import encrypted
-
-if TYPE_CHECKING:
-    from ._settings import Identity
+lazy from ._settings import Identity
 
 _log = get_logger("tenure.transport")
 

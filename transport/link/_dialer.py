@@ -1,10 +1,9 @@
 """Connect to one address, and reconnect with backoff. The backoff policy is sans-I/O."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import ssl
 
 import attrs
 import trio
@@ -15,13 +14,9 @@ from lifecycle._util._logs import get_logger
 
 from ._address import UnixAddress, check_protection, connect, is_open
 from ._errors import HandshakeFailed, Why
-
-if TYPE_CHECKING:
-    import ssl
-
-    from ._address import Address
-    from ._link import Link
-    from ._links import Links
+lazy from ._address import Address
+lazy from ._link import Link
+lazy from ._links import Links
 
 CONNECT_TIMEOUT: Final = 5.0
 """Seconds to connect, including the TLS handshake."""

@@ -1,7 +1,5 @@
 """Link errors. Their messages never contain secrets."""
 
-from __future__ import annotations
-
 import enum
 from typing import Final
 

@@ -4,20 +4,15 @@ Everything else goes through the library's public methods, so it still validates
 state.
 """
 
-from __future__ import annotations
-
 import os
 import struct
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Generator
+from typing import Final, final
 
 from wsproto import ConnectionType, WSConnection
 from wsproto.connection import ConnectionState
 from wsproto.events import BytesMessage
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from wsproto.events import Event
+lazy from wsproto.events import Event
 
 BINARY: Final = 0x82
 """The first byte of an unfragmented binary message."""

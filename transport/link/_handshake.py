@@ -5,8 +5,6 @@ token, of the prover's role and both hellos, including their nonces. The accepto
 unauthenticated client never receives anything derived from the token.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

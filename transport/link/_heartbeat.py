@@ -1,7 +1,5 @@
 """Sans-I/O failure detection and round-trip time measurement."""
 
-from __future__ import annotations
-
 import struct
 from typing import Final, final
 

@@ -1,17 +1,13 @@
 """Split received bundles into frames and reassemble bulk frames, without I/O."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
 
 from transport._framing._bundle import BEAT, CREDIT, LAST, PIECE, item, read_bundle
 from transport._framing._errors import BundleRefused
 
 from ._heartbeat import RoundTrip
 from ._outbox import Lane
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _CONTROL: Final = Lane.CONTROL  # Enum member lookup is too slow for the hot path.
 

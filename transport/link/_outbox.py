@@ -1,19 +1,15 @@
 """The bounded, sans-I/O send queues of a link. The control queue has priority over the bulk queue."""
 
-from __future__ import annotations
-
 import enum
 import math
 from collections import deque
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from transport._framing._bundle import BEGIN, LAST, PIECE, length_of
 from transport._framing._frame import stamp
+lazy from transport._framing._frame import Frame
 
 from ._settings import MAX_BULK_FRAME
-
-if TYPE_CHECKING:
-    from transport._framing._frame import Frame
 
 FRAME_OVERHEAD: Final = 64
 """Bytes charged per frame in addition to its size, which bounds the number of tiny frames."""

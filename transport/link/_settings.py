@@ -1,7 +1,5 @@
 """Node identities, and the timeouts and limits of links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import attrs

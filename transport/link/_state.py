@@ -1,7 +1,5 @@
 """The state of a link: handshaking, up or closing."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 import trio

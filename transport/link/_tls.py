@@ -1,7 +1,5 @@
 """The TLS handshake of a link. A failure is explained to both sides."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 from typing import Any, Final

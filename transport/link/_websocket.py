@@ -5,11 +5,9 @@ the link's writer, delivers messages synchronously, and leaves closing the strea
 library's internals. `REPLACED` lists the overridden methods, and a test checks it against the installed version.
 """
 
-from __future__ import annotations
-
 import re
 import sys
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import h11
 import trio
@@ -25,15 +23,12 @@ from wsproto.events import (
     TextMessage,
 )
 from wsproto.utilities import LocalProtocolError
+lazy from wsproto.events import Event, RejectData
 
 from lifecycle._util._text import printable
 
 from ._frames import Frames
-
-if TYPE_CHECKING:
-    from wsproto.events import Event, RejectData
-
-    from ._driver import LinkDriver
+lazy from ._driver import LinkDriver
 
 SUBPROTOCOL: Final = "tenure.link"
 PATH: Final = "/link"

@@ -5,8 +5,6 @@ bundle packs frames into one WebSocket message. Types are checked at registratio
 never arrives silently changed. The format is specified in FORMATS.md.
 """
 
-from __future__ import annotations
-
 from transport._framing._errors import (
     ClassNotAdded,
     ClassUnfit,

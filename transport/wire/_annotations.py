@@ -1,7 +1,5 @@
 """Read annotations: the members of a union, the fields of a class, and the hooks that apply to a type."""
 
-from __future__ import annotations
-
 import annotationlib
 import dataclasses
 import sys

@@ -4,17 +4,13 @@ Each link starts with one empty table per direction. Numbers are never reused, b
 newer control frames.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
 
 import msgspec
 
 from transport._framing._errors import FrameUnfit, invalid_name
 from transport._framing._frame import LONGEST_NAME, Frame, Operation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MOST_NAMES: Final = 65536
 """Maximum interned names in one direction of a link."""

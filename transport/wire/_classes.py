@@ -1,7 +1,5 @@
 """Find out how the instances of an attrs class or a dataclass are built, and whether msgspec does the same."""
 
-from __future__ import annotations
-
 import types
 from typing import Any, Final
 

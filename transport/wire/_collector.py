@@ -4,15 +4,10 @@ Each collection during the decoding would find no garbage, but would move the ne
 entity decodes its state for every turn, so a large state would cause a full collection every few turns.
 """
 
-from __future__ import annotations
-
 import gc
 import os
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
+from collections.abc import Callable
+from typing import Final
 
 LARGE_BYTES: Final = 16_000
 """A smaller value rarely has enough objects to start a collection."""

@@ -4,12 +4,11 @@ Calling a factory twice cannot show the difference, because `date.today` returns
 module inspects everything that a factory refers to, and counts it as generated unless all of that is known to be pure.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import dis
 import inspect
 from collections import deque
+from collections.abc import Callable, Iterator
 from enum import Enum
 from functools import cached_property, partial
 from types import (
@@ -21,16 +20,13 @@ from types import (
     MethodType,
     ModuleType,
 )
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
 from ._annotations import class_of, is_typed_dict, origin_of
 from ._classes import has_own_init
 from ._pydantic import is_model, is_pydantic_dataclass
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 _VALUE_MODULES: Final = frozenset(
     {"builtins", "collections", "datetime", "decimal", "fractions", "ipaddress", "uuid", "zoneinfo"}

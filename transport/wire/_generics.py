@@ -1,14 +1,14 @@
 """Serialize generic message classes, whose instances do not record their type arguments."""
 
-from __future__ import annotations
-
 import dataclasses
 import types
 from collections import defaultdict
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, Union, final
+from typing import Any, Final, Literal, TypeVar, Union, final
 
 import msgspec
+
+lazy from transport._framing._frame import Buffer
 
 from ._annotations import (
     Kind,
@@ -26,9 +26,6 @@ from ._codec import TypeCodec
 from ._custom import nearest
 from ._invalid import TOO_DEEP
 from ._pydantic import is_model
-
-if TYPE_CHECKING:
-    from transport._framing._frame import Buffer
 
 _unpack_variants: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
 

@@ -4,8 +4,6 @@ Those objects are the value itself and, through the fields of classes, their ins
 container are replaced instead, because remembering each of them would slow down every save.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, NamedTuple

@@ -1,13 +1,9 @@
 """Replace the secrets in a stored value with asterisks, by its schema and without its classes."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from ._pydantic import UNSET
-
-if TYPE_CHECKING:
-    from ._schema import Record, Shape
+lazy from ._schema import Record, Shape
 
 MASK: Final = "**********"
 

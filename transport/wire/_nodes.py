@@ -3,12 +3,13 @@
 `Node` lists every kind of node. `_parser` creates them, so a node is always a supported type.
 """
 
-from __future__ import annotations
-
 import typing
+from collections.abc import Sequence
 from enum import IntEnum
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+from typing import Any, Final, TypeAlias, final
+
+lazy import msgspec
 
 from lifecycle._util._struct import Struct
 
@@ -16,11 +17,6 @@ from ._annotations import Kind, origin_of
 from ._builtins import type_of
 from ._custom import CustomType
 from ._zones import DATETIME
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    import msgspec
 
 
 class Support(IntEnum):

@@ -4,13 +4,12 @@ msgspec does not tell whether it has used a default. The outline of a type is an
 fields with defaults are required, and all other data is skipped.
 """
 
-from __future__ import annotations
-
 import re
 import types
 import typing
+from collections.abc import Callable
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import msgspec
 
@@ -18,11 +17,7 @@ from ._nodes import Alias, Array, Custom, FixedTuple, Map, Node, Record, TypedMa
 from ._pydantic import is_model
 from ._renames import has_defaults
 from ._zones import decoder
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._annotations import Kind
+lazy from ._annotations import Kind
 
 _is_refused_name: Final = re.compile(r'["\\\x00-\x1f]').search
 """A `Struct` cannot have a field with these characters, but a `TypedDict` can."""

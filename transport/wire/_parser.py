@@ -1,7 +1,5 @@
 """Parse an annotation into nodes, and refuse a type that cannot be serialized without loss."""
 
-from __future__ import annotations
-
 import dataclasses
 import typing
 from collections import Counter

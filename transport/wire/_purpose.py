@@ -1,7 +1,5 @@
 """Tell the checks why a value is being serialized. They run deep inside cached hooks, so this is a context variable."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Final, Literal, TypeAlias
 

@@ -4,8 +4,6 @@ A sender writes every field. So a deploy that adds or removes one makes it unkno
 both. The received data is compared with the decoded value, which tells the class of each instance in it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from functools import lru_cache
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ Serializing it first would copy it, and msgspec crashes the process if that exha
 bound, so it refuses nothing that fits. It skips whatever the application's own code serializes, which may be smaller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import lru_cache
 from itertools import chain

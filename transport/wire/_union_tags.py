@@ -4,9 +4,8 @@ A member of a union of several classes is sent as `[class name, fields]`, and a 
 sides disagree while a field is being widened to a union.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Set
+from typing import Any
 
 from ._annotations import sent_fields
 from ._custom import TYPE_KEY, VALUE_KEY, is_tagged
@@ -21,9 +20,6 @@ from ._nodes import (
     Union,
     members_of,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Set
 
 
 def untagged_class(classes: list[Any], fields: Set[str]) -> Any:

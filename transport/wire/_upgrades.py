@@ -1,7 +1,5 @@
 """Apply the `version` and `upgrades` of an entity's class, or of a state file's class, to a stored value."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -4,15 +4,14 @@ The loop may be in another thread than Trio, whose clock then runs on while no s
 for the loop to respond, which a cancellation would need anyway. By then the blocking job has extended it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time
+from collections.abc import Awaitable, Callable, Generator
 from contextvars import ContextVar
 from functools import partial
 from inspect import iscoroutine
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
@@ -20,14 +19,9 @@ from actors import aio
 from actors._workers._handler import BLOCKING_LIMIT, MAX_EXTENSION, MIN_EXTENSION, TIMEOUT, JobHandler, timeout_error
 from actors._workers._process import process_jobs
 from lifecycle._util._background import running
+lazy from actors._workers._process import Attempt
 
 from ._django_connections import with_connections
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
-
-    from actors._workers._process import Attempt
-
 
 _ATTEMPT: Final[ContextVar[tuple[Attempt, Callable[[str, str], None]]]] = ContextVar("tenure_asyncio_attempt")
 """The attempt, and the function that logs its warnings."""

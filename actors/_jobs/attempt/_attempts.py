@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import attrs
 import msgspec
@@ -20,24 +21,19 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
 from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.registry._origin import OtherFunction
+lazy from actors._jobs.table._values import ClaimedJob
+lazy from actors._workers._base import WorkerRun
 
 from ._django_connections import call_with_connections
 from ._hooked_call import HookedCall
 from ._outcome import decide, follows_signal, is_shutdown_error, may_be_outage
 from ._stop_signals import check_handlers, last_stop_signal, program_signalled_at
+lazy from ._asyncio_jobs import AsyncioHandler, await_on_asyncio
+lazy from ._outcome import Outcome
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.registry._origin import OtherFunction
-    from actors._jobs.table._values import ClaimedJob
-    from actors._workers._base import WorkerRun
-
-    from ._outcome import Outcome
-
-
-Call: TypeAlias = "Callable[[], object] | Exception"
+type Call = Callable[[], object] | Exception
 """The function with its arguments, or the reason that they are unreadable, which the attempt then raises."""
 
 MIN_PASS_DELAY: Final = 0.2
@@ -196,8 +192,6 @@ def job_handler[J](job: JobDefinition, call_of: Callable[[J], Call], *, on_loop:
     on_loop = on_loop or job.is_async
     handler_type, await_elsewhere = JobHandler[J], None
     if job.loop == "asyncio":
-        from ._asyncio_jobs import AsyncioHandler, await_on_asyncio
-
         handler_type, await_elsewhere = AsyncioHandler[J], await_on_asyncio
 
     def call(stored: J) -> object:

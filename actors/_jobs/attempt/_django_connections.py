@@ -4,18 +4,16 @@ A connection belongs to a thread, which later runs other jobs. One that `CONN_MA
 attempt, so that no job fails for an outage that has ended, and is closed with its thread.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
+lazy import asyncio
+
+lazy from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
 
 _thread: Final = threading.local()
 _closing: Final[set[object]] = set()  # asyncio keeps only weak references to tasks
@@ -42,9 +40,6 @@ async def with_connections(attempt: Awaitable[object]) -> None:
     if (connections := django_connections()) is None:
         await attempt
         return
-    import asyncio
-
-    from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
     def close() -> None:
         with suppress(Exception):  # It must not decide the result of the job.

@@ -1,13 +1,13 @@
 """Call a job's function inside its span and the app's `around_attempt` hooks."""
 
-from __future__ import annotations
-
 import inspect
 import sys
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack, suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+from typing import Any, Final, final
+lazy import asyncio
 
 import trio
 
@@ -17,15 +17,13 @@ from lifecycle._util._callables import name_of
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import is_from_signal, leaves, split_cancelled
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs._current import JobAttempt
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._workers._process import Attempt
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+lazy from ._asyncio_jobs import not_cancelled_error
 
-    from actors._jobs._current import JobAttempt
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._workers._process import Attempt
-
-Span: TypeAlias = "AbstractContextManager[object]"
+type Span = AbstractContextManager[object]
 
 HOOKED: Final[ContextVar[HookedCall | None]] = ContextVar("tenure_hooked_call", default=None)
 """It leads from the worker's context to that of an asyncio task."""
@@ -100,10 +98,6 @@ class HookedCall:
     def _failure_behind(self, error: BaseException) -> BaseException | None:
         """Return the error that the worker would record in place of a cancellation, so that the hooks can see it."""
         if self._job.loop == "asyncio":
-            import asyncio
-
-            from ._asyncio_jobs import not_cancelled_error
-
             if not isinstance(error, asyncio.CancelledError):
                 return None
             failure: BaseException

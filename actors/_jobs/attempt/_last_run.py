@@ -7,11 +7,10 @@ No worker depends on these records, so a write never delays a job.
 A long attempt is also recorded while it runs, because a process that is killed or cancelled cannot record its end.
 """
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager, suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 import trio
@@ -20,14 +19,10 @@ from actors._store_retry import CallRetry
 from leases import NO_LEASE, LeasesError
 from lifecycle._util._background import running
 from lifecycle._util._struct import Struct
+lazy from actors._store_context import StoreContext
+lazy from leases import CoordinationStore
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from actors._store_context import StoreContext
-    from leases import CoordinationStore
-
-    from ._outcome import Outcome
+lazy from ._outcome import Outcome
 
 FORMAT: Final = 1
 

@@ -1,8 +1,7 @@
 """What becomes of a job whose attempt has ended. Both engines, child processes and `JobTester` ask `decide`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
+lazy from random import Random
 
 from actors._jobs._queues import EnqueueFailed
 from actors._jobs._retry import Retry, is_snooze, retry_delay
@@ -12,15 +11,11 @@ from actors._workers._failures import is_listed, is_permanent
 from lifecycle import leaves
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._values import ClaimedJob
+lazy from actors._workers._process import Attempt
 
 from ._stop_signals import STOP_WINDOW
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._values import ClaimedJob
-    from actors._workers._process import Attempt
 
 Outcome: TypeAlias = Literal["succeeded", "cancelled", "snoozed", "interrupted", "retrying", "failed"]
 """Only the last two use an attempt. A job that was "interrupted" by a stop returns to its queue."""

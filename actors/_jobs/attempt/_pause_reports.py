@@ -4,22 +4,17 @@ Each process pauses by itself, so only it knows. It keeps an empty key in the st
 lease, so that the report of a process that has died or lost the store ends by itself. No worker reads these keys.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import trio
 
 from actors._store_retry import CallRetry
 from leases import LeasesError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors._store_context import StoreContext
-    from actors._workers._pause import Pause
-    from leases import CoordinationStore
+lazy from actors._store_context import StoreContext
+lazy from actors._workers._pause import Pause
+lazy from leases import CoordinationStore
 
 # All in seconds.
 TTL: Final = 20

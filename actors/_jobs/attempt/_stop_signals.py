@@ -9,20 +9,16 @@ Rejected: the start of the app's shutdown comes too late under a web server, and
 block, which ends no program.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 import time
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._exceptions import related
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 

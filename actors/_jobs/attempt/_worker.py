@@ -8,15 +8,14 @@ Design: the attempt itself announces what it can, so that the hooks see the orig
 records that in its `Attempt`, and the worker announces the rest, such as a death.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from abc import abstractmethod
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Never
+from typing import Final, Never
 
 import trio
 
@@ -30,6 +29,11 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
+lazy from actors._jobs._current import JobAttempt
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._model.core._context import ActorContext
+lazy from actors._store_context import StoreContext
+lazy from actors._workers._base import WorkerRun
 
 from ._attempts import announcement_for, describe
 from ._hooked_call import HOOKED
@@ -37,19 +41,8 @@ from ._last_run import RunRecorder
 from ._outcome import decide, follows_signal, is_shutdown_error, may_be_outage
 from ._pause_reports import report_pauses
 from ._stop_signals import STOP_WINDOW, last_stop_signal, program_signalled_at
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from actors._jobs._current import JobAttempt
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._model.core._context import ActorContext
-    from actors._store_context import StoreContext
-    from actors._workers._base import WorkerRun
-
-    from ._attempts import Announcement, Runner, StoredCall
-    from ._outcome import Outcome
-
+lazy from ._attempts import Announcement, Runner, StoredCall
+lazy from ._outcome import Outcome
 
 FINAL: Final = "final, kept as a failed job"
 

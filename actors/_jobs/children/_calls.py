@@ -1,28 +1,22 @@
 """Let a child process reach an `embedded:` store, which is in the memory of its worker."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 import threading
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
 from actors._jobs.client._on_demand import OnDemand
 from actors._jobs.table._blocking import signals_blocked
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from actors._jobs.client._base import Command
-    from actors._jobs.client._route import RunningApp
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._values import Inserted, NewJob
-    from actors.entities._for_app import KeyRange, Row
-
+lazy from actors._jobs.client._base import Command
+lazy from actors._jobs.client._route import RunningApp
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._values import Inserted, NewJob
+lazy from actors.entities._for_app import KeyRange, Row
 
 _LENGTH_BYTES: Final = 8
 

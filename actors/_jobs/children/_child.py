@@ -1,7 +1,5 @@
 """The functions that a worker calls in its child process: `load`, then `attempt` or `announce`, then `finish`."""
 
-from __future__ import annotations
-
 import atexit
 import faulthandler
 import gc
@@ -16,8 +14,8 @@ from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from types import FunctionType, ModuleType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from types import FrameType, FunctionType, ModuleType
+from typing import Any, Final, NamedTuple, cast
 
 from actors._jobs._current import CURRENT
 from actors._jobs._framework import Framework
@@ -33,20 +31,15 @@ from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
+lazy from actors._jobs.attempt._attempts import Announcement, StoredCall
+lazy from actors._jobs.client._route import Route
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
 
 from ._calls import WorkerClient
 from ._errors import ErrorReport, report_error
 from ._interruption import Interruption
 from ._log_sender import RecordSender
-
-if TYPE_CHECKING:
-    from types import FrameType
-
-    from actors._jobs.attempt._attempts import Announcement, StoredCall
-    from actors._jobs.client._route import Route
-    from actors._jobs.registry._definition import JobDefinition, Registry
-
-    from ._log_settings import LogSettings
+lazy from ._log_settings import LogSettings
 
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
 CANCEL_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGXCPU + 6) - 6

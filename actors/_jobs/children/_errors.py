@@ -4,8 +4,6 @@ Pickling is not enough: many exceptions fail to pickle or come back changed, and
 deploy. The worker gets a copy with the same class name and text, which is a `DoNotRetry` or `Retry` if the original is.
 """
 
-from __future__ import annotations
-
 import signal
 from functools import lru_cache
 from typing import Any, Final, NamedTuple

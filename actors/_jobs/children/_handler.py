@@ -1,14 +1,13 @@
 """The worker's side of an attempt in a child process: send it, enforce its timeout, and record how it ended."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
@@ -20,19 +19,13 @@ from actors._workers._handler import JobHandler, timeout_error
 from lifecycle._process._pool import NoWorker
 from lifecycle._util._environment import wall_time
 from lifecycle._util._fresh_context import fresh_context
+lazy from actors._jobs.attempt._attempts import Announcement, Call
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._workers._process import Attempt
 
 from . import _child
 from ._errors import copy_error, describe_exit
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.attempt._attempts import Announcement, Call
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._workers._process import Attempt
-
-    from ._pool import ChildPool, JobProcess
-
+lazy from ._pool import ChildPool, JobProcess
 
 KILL_AFTER: Final = 5.0
 """Seconds from the `TimeoutError` to SIGKILL."""

@@ -20,16 +20,12 @@ tracing back to the debugger or coverage tool. Nothing is traced before the sign
 Rejected: Refusing an interrupted job's success would leave its side effects.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Any, Never, final
+from types import CodeType, FrameType
+from typing import Any, Never, final
 
 from lifecycle._util._tracebacks import TENURE, is_library, module_of, package_of
-
-if TYPE_CHECKING:
-    from types import CodeType, FrameType
 
 
 class _Unwind(SystemExit):

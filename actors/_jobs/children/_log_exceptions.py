@@ -7,15 +7,11 @@ has data that none of those show. Its own `__reduce__` is used instead.
 Rejected: Calling every `__reduce__`. That of an application can read a stream, and those of many libraries drop data.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
 from types import MemberDescriptorType, MethodDescriptorType
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Any
 
 
 def reduce_error(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any, ...]:

@@ -14,7 +14,8 @@ from contextlib import suppress
 from contextvars import Context
 from math import inf
 from traceback import format_exception
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast, final
+from typing import Any, Final, NamedTuple, cast, final
+lazy import socket
 
 import trio
 
@@ -23,16 +24,11 @@ from lifecycle._process._worker import RemoteTraceback
 from lifecycle._util._log_lines import safe_traceback
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format
+lazy from actors._jobs._current import JobAttempt
 
 from ._errors import copy_error
 from ._log_settings import chain, code_key, handler_key, without
-
-if TYPE_CHECKING:
-    import socket
-
-    from actors._jobs._current import JobAttempt
-
-    from ._errors import ErrorReport
+lazy from ._errors import ErrorReport
 
 MAX_RECORD_BYTES: Final = 32_000_000
 RECEIVE_BYTES: Final = 1 << 16

@@ -7,15 +7,13 @@ Invariants:
 - No handler gets a record before the worker's filters on its logger have.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import pickle
 import threading
 from base64 import b64encode
 from logging.handlers import QueueHandler
-from typing import TYPE_CHECKING, Any, cast, final
+from typing import Any, cast, final
 
 from actors._jobs._current import CURRENT
 from lifecycle._util._text import try_format
@@ -24,9 +22,7 @@ from ._errors import report_error
 from ._log_receiver import SentRecord
 from ._log_settings import LoggerSettings, all_loggers, chain, filter_keys, handler_key, without
 from ._log_values import portable_fields
-
-if TYPE_CHECKING:
-    from ._log_settings import LogSettings
+lazy from ._log_settings import LogSettings
 
 
 @final

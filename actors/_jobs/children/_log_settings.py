@@ -1,12 +1,8 @@
 """Describe the configuration of logging, so that a worker and its child can tell which parts they both have."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NamedTuple
 
 
 class LoggerSettings(NamedTuple):

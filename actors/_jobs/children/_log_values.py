@@ -15,8 +15,6 @@ contains one with a hook or finalizer travels as text, and so does one whose pic
 the value's module, or if the copy prints differently. Exceptions have rules of their own, in `_log_exceptions`.
 """
 
-from __future__ import annotations
-
 import copyreg
 import gc
 import io

@@ -7,14 +7,13 @@ Rejected: `ProcessLane` has the same kind of pool, but kills its workers without
 cancellation before they are dead.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, Never, final
+from typing import Any, Final, Never, final
 
 import trio
 
@@ -27,6 +26,10 @@ from lifecycle._process._worker import RemoteTraceback, ReplyTooLarge, Worker, e
 from lifecycle._util._background import running
 from lifecycle._util._parse import backend_of
 from lifecycle._util._text import describe_error
+lazy from actors import System
+lazy from actors._jobs.client._route import RunningApp
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.registry._imports import Imports
 
 from . import _child
 from ._calls import serve_calls
@@ -34,14 +37,6 @@ from ._child import Contents, Setup
 from ._errors import ErrorReport, copy_error, describe_exit
 from ._log_receiver import RecordReceiver
 from ._log_settings import LogSettings, log_settings
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
-
-    from actors import System
-    from actors._jobs.client._route import RunningApp
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.registry._imports import Imports
 
 # All in seconds.
 START_TIMEOUT: Final = 120.0

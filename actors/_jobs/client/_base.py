@@ -5,30 +5,26 @@ to the place where it runs: the event loop of the running app, or a thread, in w
 travels with the coroutine and is applied there, because nothing can cancel a thread.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import ClassVar, Final
+lazy import asyncio
+lazy from concurrent.futures import Executor
 
 import trio
 
 from actors._jobs.table._blocking import cutoff, time_limit
 from actors._jobs.table._control import run_blocking
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-    from concurrent.futures import Executor
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._control import JobControl
-    from actors._jobs.table._values import NewJob
-    from actors.entities._for_app import KeyRange, Row
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._control import JobControl
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.entities._for_app import KeyRange, Row
 
 type Command[T] = Callable[[JobControl], Awaitable[T]]
 
@@ -93,8 +89,6 @@ class _OnAsyncio(Caller):
     is_async = True
 
     def clock(self) -> float:
-        import asyncio
-
         return asyncio.get_running_loop().time()
 
     async def sleep(self, seconds: float) -> None:
@@ -103,8 +97,6 @@ class _OnAsyncio(Caller):
         await asyncio.sleep(seconds)
 
     async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
-        import asyncio
-
         if seconds == inf:  # A test's call can run a job, whose own `TimeoutError` must pass.
             return await function()
         try:

@@ -7,12 +7,11 @@ instead if the queue is new, or if it is the first call and the URL has `options
 call in 10,000 counts the queue.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
+from collections.abc import Awaitable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 from actors._errors import InvalidSetting
 from actors._jobs._queues import EnqueueRetry
@@ -36,20 +35,15 @@ from leases import LeasesError, NotAStore
 from leases._sql.postgres._error_mapping import REPAIR_ADVICE
 from leases._sql.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._control import JobControl, JobDetails
+lazy from actors._jobs.table._postgres._control import PostgresControl
+lazy from actors._jobs.table._values import NewJob
 
 from ._base import BLOCKING
 from ._drivers import query_for, sqlstate_of
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Sequence
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._control import JobControl, JobDetails
-    from actors._jobs.table._postgres._control import PostgresControl
-    from actors._jobs.table._values import NewJob
-
-    from ._base import Caller, Client
+lazy from ._base import Caller, Client
 
 PAUSE_AFTER_ERROR: Final = 30.0
 """Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""

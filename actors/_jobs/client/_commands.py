@@ -3,11 +3,10 @@
 Each command is a coroutine function of a `JobControl`, which a client runs.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from datetime import timedelta
 
 import trio
 
@@ -18,18 +17,13 @@ from actors._jobs.table._values import MAX_PAGE_BYTES
 from leases import LeasesError
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._control import JobControl, JobDetails, JobState
 
 from ._base import CallTimedOut
 from ._holds import release_for_reader
-
-if TYPE_CHECKING:
-    from datetime import timedelta
-
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._control import JobControl, JobDetails, JobState
-
-    from ._base import Caller
-    from ._route import Route
+lazy from ._base import Caller
+lazy from ._route import Route
 
 MAX_LIMIT: Final = 10_000
 _PAGE: Final = 200

@@ -3,19 +3,15 @@
 A query has three `%s`, or any number for Django, and one value. The functions for blocking connections never suspend.
 """
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from actors._errors import InvalidSetting
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
 Arguments: TypeAlias = tuple[object, ...]
-Query: TypeAlias = "Callable[[Any, str, Arguments], Awaitable[Any]]"
+type Query = Callable[[Any, str, Arguments], Awaitable[Any]]
 
 _NUMBERED: Final = "$1", "$2", "$3"
 

@@ -23,11 +23,12 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import groupby
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -41,18 +42,13 @@ from leases import LeasesError
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
+lazy from actors._jobs._framework import Block
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.table._control import JobControl, JobDetails
 
 from ._base import BLOCKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._jobs._framework import Block
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.table._control import JobControl, JobDetails
-
-    from ._base import Caller
-    from ._route import Route
+lazy from ._base import Caller
+lazy from ._route import Route
 
 _STEP: Final = 1000
 _ERRORS: Final = ActorError, LeasesError, RuntimeError  # The last means that an app in memory has stopped.

@@ -5,23 +5,17 @@ environment variable would show a password to every program that a job starts. W
 configured store.
 """
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
+lazy from multiprocessing import current_process
 
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import backend_of
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
 
 def _settings_of_process() -> dict[str, tuple[str | None, str]]:
     """Tenure's values are the parent's configured store and its opened one."""
-    from multiprocessing import current_process
-
     settings: dict[str, tuple[str | None, str]] = getattr(current_process(), "_config", {})
     return settings
 

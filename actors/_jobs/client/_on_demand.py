@@ -1,11 +1,10 @@
 """The clients that need no running app: those that connect on demand, as in a web process, and those of tests."""
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 from weakref import WeakKeyDictionary
 
 import trio
@@ -17,20 +16,15 @@ from actors._jobs.table._values import Inserted
 from leases import open_store
 from lifecycle._util._environment import id_random, simulated_environment, wall_time
 from lifecycle._util._parse import backend_of, is_postgres_url
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._blocking import BlockingStore
+lazy from actors._jobs.table._manual import ManualStore
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.entities._for_app import KeyRange, Row, open_entity_store
 
 from ._base import ON_TRIO, Client, Command
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._blocking import BlockingStore
-    from actors._jobs.table._manual import ManualStore
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import NewJob
-    from actors.entities._for_app import KeyRange, Row
-
 
 _unattended: Final[WeakKeyDictionary[Registry, ManualStore]] = WeakKeyDictionary()
 
@@ -140,8 +134,6 @@ class _Simulated(OnDemand):
         return await self._with_table(feature, lambda jobs: jobs.insert_all(rows))
 
     async def scan_states(self, keys: KeyRange) -> list[Row]:
-        from actors.entities._for_app import open_entity_store
-
         async with open_entity_store(self.url, None) as store:
             return await store.scan(keys)
 
@@ -185,8 +177,6 @@ class ManualClient(OnDemand):
 def client_in_tests(chosen: Client) -> Client:
     """Return the client for a framework's tests outside `App.testing`. Unless the app is running, no job runs."""
     if isinstance(chosen, _Unreachable):
-        from actors._jobs.table._manual import ManualStore
-
         registry = chosen.registry
         store = _unattended.get(registry) or _unattended.setdefault(registry, ManualStore(registry.name))
         return ManualClient(registry, store)

@@ -1,13 +1,12 @@
 """Choose the client of a call, once, and hand the call to it. While the app runs in this process, it is the client."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Generator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from copy import copy
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, ClassVar, final
+from typing import Any, ClassVar, final
 
 from actors._errors import InvalidSetting, SystemStopped
 from actors._jobs._framework import Framework
@@ -21,29 +20,23 @@ from leases import StoreClosed, StoreError
 from lifecycle._util._environment import PerProcess, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
+lazy from actors import System
+lazy from actors._jobs._queues import JobQueues, JobRequest
+lazy from actors._jobs._settings import AppSettings
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.aio._bridge import BridgedRef
+lazy from actors.entities import Entities
+lazy from actors.entities._for_app import KeyRange, Row, calling_turn
 
 from ._base import BLOCKING, ON_TRIO, Caller, Client, Command, async_caller
 from ._drivers import check_unused
 from ._holds import enqueue_held, release_ended, release_for_reader
 from ._inherited_store import inherited_store, passing_to_children
 from ._on_demand import disconnect, on_demand
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Sequence
-    from contextlib import AbstractContextManager
-
-    from actors import System
-    from actors._jobs._queues import JobQueues, JobRequest
-    from actors._jobs._settings import AppSettings
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import NewJob
-    from actors.aio._bridge import BridgedRef
-    from actors.entities import Entities
-    from actors.entities._for_app import KeyRange, Row
-
-    from ._borrowed import Inserter
+lazy from ._borrowed import Inserter
 
 
 @final
@@ -255,11 +248,9 @@ class Route:
 
     async def wait_for_earlier_turns(self, caller: Caller) -> None:
         """In an entity's turn, wait until its earlier turns have committed, so that their jobs exist."""
-        if current_cell() is not None and (running := self.running()) is not None and running.entities is not None:
-            from actors.entities._for_app import calling_turn
-
-            if (turn := calling_turn()) is not None:
-                await caller.call(running, turn.wait_committed)
+        running = None if current_cell() is None else self.running()
+        if running is not None and running.entities is not None and (turn := calling_turn()) is not None:
+            await caller.call(running, turn.wait_committed)
 
     async def enqueue(self, requests: Sequence[JobRequest], connection: object, *, is_batch: bool) -> list[str]:
         """Store one job or a batch, from Trio or asyncio, and return the ids. Raises like `Job.enqueue`."""

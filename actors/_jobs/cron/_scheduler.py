@@ -1,9 +1,7 @@
 """The actor that enqueues the ticks of one schedule. It runs in every process that serves jobs; see `_ticks`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import Final, Never, final
 
 import msgspec
 import trio
@@ -14,15 +12,12 @@ from actors._store_retry import CallRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
 from lifecycle._util._environment import VIRTUAL_PROCESS
 from lifecycle._util._rate_limited_log import RateLimitedLog
+lazy from actors._jobs._queues import JobQueues
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from leases import Leases
 
 from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key, tick_id
-
-if TYPE_CHECKING:
-    from actors._jobs._queues import JobQueues
-    from actors._jobs.registry._definition import JobDefinition
-    from leases import Leases
-
-    from ._ticks import TickRecord
+lazy from ._ticks import TickRecord
 
 LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0

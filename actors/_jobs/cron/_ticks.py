@@ -11,23 +11,18 @@ A single high-water mark was rejected. A process whose clock is ahead would move
 going to reach, and a clock that was once wrong by a year would stop the schedule for that year.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
 from leases import NewerFormat, RecordDamaged
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from leases import CoordinationStore, KeyValue
-    from lifecycle import Cron
+lazy from leases import CoordinationStore, KeyValue
+lazy from lifecycle import Cron
 
 Span: TypeAlias = tuple[float, float]
 """The times after the first number, up to and including the second, in seconds since the epoch."""

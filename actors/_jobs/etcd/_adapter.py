@@ -1,10 +1,9 @@
 """Count, list, retry and discard the jobs that are in channels. The rows of the job table are not counted here."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from actors.mq import ConsumerPresent, FailedMessage, NoMessage
 from actors.mq._job_queues._admin import channel_letters, purge_channel, redrive_channel
@@ -12,14 +11,10 @@ from actors.mq._job_queues._conversion import ID_HEADER
 from actors.mq._open import borrowing
 from actors.mq._payload._codec import SECRET_HEADER
 from actors.mq._stats._inspector import ChannelInspector
+lazy from actors._store_context import StoreContext
+lazy from actors.mq import ChannelSnapshot
 
 from ._values import FIRST_LETTER, ChannelCounts, Letter, LettersInUse
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from actors._store_context import StoreContext
-    from actors.mq import ChannelSnapshot
 
 _PAGE: Final = 200
 

@@ -1,26 +1,21 @@
 """An app's use of channels in this process, on a store without a job table."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import aclosing, asynccontextmanager
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from actors._jobs._queues import needs_table
 from actors.mq import ChannelSettings, open_channels
+lazy from actors import System
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.attempt._attempts import Runner
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from actors._store_context import StoreContext
+lazy from actors.mq import ChannelClient
+lazy from leases import CoordinationStore
 
 from ._queues import ChannelQueues, channel_options, put_job
 from ._worker import JobWorker
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from actors import System
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.attempt._attempts import Runner
-    from actors._jobs.registry._definition import JobDefinition, Registry
-    from actors._store_context import StoreContext
-    from actors.mq import ChannelClient
-    from leases import CoordinationStore
 
 
 @asynccontextmanager

@@ -1,12 +1,8 @@
 """Find out whether an app has channels, without importing `actors.mq`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
-if TYPE_CHECKING:
-    from actors._store_context import StoreContext
+lazy from actors._store_context import StoreContext
 
 
 async def channel_ids(stores: StoreContext) -> dict[str, int]:

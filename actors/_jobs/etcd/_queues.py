@@ -3,18 +3,17 @@
 In a channel, a job is a mapping of parameter names to serialized arguments, with the headers `id` and `at`.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
@@ -44,14 +43,10 @@ from leases import LeasesError, StoreUnavailable
 from lifecycle._util._environment import id_random
 from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.registry._definition import JobDefinition, Registry
-    from actors._store_context import StoreContext
-    from actors.mq import ChannelClient, ChannelOptions, Producer
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from actors._store_context import StoreContext
+lazy from actors.mq import ChannelClient, ChannelOptions, Producer
 
 IDLE_TIMEOUT: Final = 60.0
 _POLL_INTERVAL: Final = 0.05

@@ -1,7 +1,5 @@
 """The values with which the monitor describes jobs in channels. This module does not import `actors.mq`."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import attrs

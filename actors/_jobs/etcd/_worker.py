@@ -1,9 +1,7 @@
 """The worker of one job: a channel worker that decodes the arguments and calls the function."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, ClassVar, Final, final
+from typing import ClassVar, Final, final
 
 import trio
 
@@ -16,16 +14,14 @@ from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEA
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
+lazy from actors._jobs.attempt._attempts import Call, Runner
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._store_retry import StoreRetry
+lazy from actors._workers._base import WorkerRun
+lazy from actors._workers._process import Attempt
+lazy from actors.mq import ChannelClient
 
 from ._queues import arguments_in, channel_options
-
-if TYPE_CHECKING:
-    from actors._jobs.attempt._attempts import Call, Runner
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._store_retry import StoreRetry
-    from actors._workers._base import WorkerRun
-    from actors._workers._process import Attempt
-    from actors.mq import ChannelClient
 
 REPORT_AFTER: Final = 0.5
 """Seconds after which a job that has not ended is written to the store as running, for operators."""

@@ -3,8 +3,6 @@
 The dashboard is a lower layer. It gets its `JobMonitor` from the running app, and loads nothing here without one.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

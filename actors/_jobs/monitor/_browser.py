@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from math import floor
-from typing import TYPE_CHECKING, Literal, NamedTuple, final
+from typing import Literal, NamedTuple, final
 
 import attrs
 
@@ -14,18 +15,13 @@ from actors._jobs.etcd._values import LettersInUse
 from actors._jobs.registry._definition import DEFAULT_CAPACITY
 from actors._jobs.table._control import WHOLE
 from actors._jobs.table._values import NewJob, QueueDeclaration, State
+lazy from actors._jobs.attempt._pause_reports import PauseReports
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._control import Action, JobControl, JobDetails, JobState, QueueOverview
 
 from ._selection import STATES_FOR, JobSelection
 from ._view import JobView, Reason
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.attempt._pause_reports import PauseReports
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._control import Action, JobControl, JobDetails, JobState, QueueOverview
-
-    from ._status import JobMonitor, JobStatus
+lazy from ._status import JobMonitor, JobStatus
 
 
 class Changed(NamedTuple):

@@ -1,9 +1,8 @@
 """The `tenure_jobs_*` metrics of a running app. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -11,13 +10,9 @@ from actors._jobs.table._control import JOB_STATES
 from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._logs import get_logger
+lazy from lifecycle._metrics._collector import Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle._metrics._collector import Sample
-
-    from ._status import JobMonitor, JobStatus
+lazy from ._status import JobMonitor, JobStatus
 
 # All in seconds.
 MIN_INTERVAL: Final = 1.0

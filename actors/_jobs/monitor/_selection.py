@@ -11,8 +11,9 @@ Design: The text is matched here and not in the database, which has neither the 
 from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 import trio
@@ -22,16 +23,11 @@ from actors._jobs.etcd._values import FIRST_LETTER, Letter, LettersInUse
 from actors._jobs.table._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
 from actors._jobs.table._transfers import finish_import
 from lifecycle._util._struct import Struct, replace
+lazy from actors._jobs.table._control import Action, JobState
 
 from ._view import LISTED_BYTES, JobView, Search
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._jobs.table._control import Action, JobState
-
-    from ._browser import JobBrowser
-    from ._status import JobStatus
+lazy from ._browser import JobBrowser
+lazy from ._status import JobStatus
 
 STEP: Final = 500
 """The rows that one step reads, and at most changes."""

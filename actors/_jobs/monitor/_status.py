@@ -6,8 +6,9 @@ The dashboard and `tenure jobs` are both built on this. It needs no running app.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Container, Mapping
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 
@@ -20,21 +21,17 @@ from actors._jobs.registry._definition import CRON_PREFIX, ENTITY_PREFIX
 from actors._jobs.table._control import JOB_STATES, START
 from actors._jobs.table._open import open_job_store
 from lifecycle._metrics._histogram import Durations
+lazy from actors._jobs._store import AppStore
+lazy from actors._jobs.attempt._last_run import RunRecord
+lazy from actors._jobs.cron._ticks import TickRecord
+lazy from actors._jobs.etcd._adapter import ChannelJobs
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._control import JobState, QueueOverview
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Mapping
-
-    from actors._jobs._store import AppStore
-    from actors._jobs.attempt._last_run import RunRecord
-    from actors._jobs.cron._ticks import TickRecord
-    from actors._jobs.etcd._adapter import ChannelJobs
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._control import JobState, QueueOverview
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord
-
-    from ._browser import JobBrowser
-    from ._metrics import JobMetrics
+lazy from ._browser import JobBrowser
+lazy from ._metrics import JobMetrics
 
 
 @attrs.frozen
@@ -147,14 +144,10 @@ class JobMonitor:
 
     def browser(self) -> JobBrowser:
         """Return the view of single jobs. The dashboard is a lower layer, so it cannot import that class."""
-        from ._browser import JobBrowser
-
         return JobBrowser(self)
 
     def metrics(self) -> JobMetrics:
         """Return a new collector of the app's metrics."""
-        from ._metrics import JobMetrics
-
         return JobMetrics(self)
 
     async def table(self, *, create: bool = False) -> JobStore | None:
@@ -166,8 +159,6 @@ class JobMonitor:
     async def channels(self) -> ChannelJobs | None:
         """Return the jobs in channels, or None if the app has never had a channel in this store."""
         if self._channels is None and await channel_ids(self.stores):
-            from actors._jobs.etcd._adapter import ChannelJobs
-
             self._channels = ChannelJobs(self.stores)
         return self._channels
 

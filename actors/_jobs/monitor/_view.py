@@ -7,8 +7,9 @@ for a client that may not see them then decodes nothing.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
+from typing import Any, Final, Literal, NamedTuple, final
 from unicodedata import normalize
 
 import attrs
@@ -22,13 +23,9 @@ from lifecycle._util._plain_values import plain
 from lifecycle._util._struct import replace
 from lifecycle._util._text import printable
 from transport.wire._values import MASK
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._jobs.etcd._values import Letter
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._control import JobState
+lazy from actors._jobs.etcd._values import Letter
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._control import JobState
 
 LISTED_BYTES: Final = 8192
 """A listing reads this much of each job's arguments."""

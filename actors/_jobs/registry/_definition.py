@@ -10,11 +10,12 @@ from __future__ import annotations
 import inspect
 import re
 import typing
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
 from inspect import isawaitable
 from types import GenericAlias
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final
+from typing import Any, Final, Literal, TypeAlias, final
 
 import attrs
 
@@ -26,16 +27,12 @@ from lifecycle._util._callables import call_target, layers, read_signature, wrap
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
+lazy from actors import Child
+lazy from lifecycle import Cron
 
 from ._hooks import Hooks
 from ._origin import origin_of
 from ._rate_limit import ACCEPTED_FORMS, start_gap
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
-
-    from actors import Child
-    from lifecycle import Cron
 
 Loop: TypeAlias = Literal["trio", "asyncio"]
 

@@ -4,13 +4,12 @@ The trace context goes from a job's enqueue to its attempts as W3C headers that 
 decides what happens to a job: its errors are logged, and headers that are invalid are ignored.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import sys
-from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, final
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
+from typing import Any, Final, final
 
 import msgspec
 
@@ -18,18 +17,14 @@ from actors._errors import InvalidSetting
 from actors._model.telemetry._tracing import TracedJob, TracedMessage
 from lifecycle._util._callables import call_target, layers, name_of, own_signature
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs._current import JobAttempt
+lazy from actors._model.telemetry._tracing import Tracer
+lazy from actors.tracing import OpenTelemetryTracer
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
+lazy from ._definition import Loop
 
-    from actors._jobs._current import JobAttempt
-    from actors._model.telemetry._tracing import Tracer
-
-    from ._definition import Loop
-
-AttemptHook: TypeAlias = "Callable[[JobAttempt], AbstractContextManager[object]]"
-RunHook: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
+type AttemptHook = Callable[[JobAttempt], AbstractContextManager[object]]
+type RunHook = Callable[[], AbstractAsyncContextManager[object]]
 
 MAX_TRACESTATE: Final = 512
 MAX_BAGGAGE: Final = 8192
@@ -111,8 +106,6 @@ class Tracing:
     def tracer(self) -> Tracer | None:
         """Return the tracer, or None while tracing is off. Never imports OpenTelemetry before the application has."""
         if self._is_undecided and "opentelemetry.trace" in sys.modules and _has_provider():
-            from actors.tracing import OpenTelemetryTracer
-
             self._tracer, self._is_undecided = OpenTelemetryTracer(), False
         return self._tracer
 

@@ -7,8 +7,6 @@ Rejected: importing only the job's module misses the hooks. Always running the m
 would run the launchers of servers and test runners, and scripts that have no `__main__` guard.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from typing import Any, ClassVar, Final, final

@@ -5,19 +5,18 @@ import different modules can. Each call therefore records its *origin*: `MODULE`
 has another name than the job.
 """
 
-from __future__ import annotations
-
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import ast
+lazy from importlib.machinery import PathFinder
+lazy from importlib.util import find_spec
 
 from lifecycle._util._callables import call_target
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MAX_ORIGINS: Final = 100
 
@@ -86,10 +85,6 @@ def _registers_job(module: str, function: str) -> bool:
     This reads the source and runs none of it, because the name comes from the store. A module that makes its own `App`
     declares the job for a producer, and one that has been imported would have caused an error.
     """
-    import ast
-    from importlib.machinery import PathFinder
-    from importlib.util import find_spec
-
     first, *rest = parts = module.split(".")
     if module in sys.modules or not all(part.isidentifier() for part in parts):
         return False

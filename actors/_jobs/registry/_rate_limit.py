@@ -1,7 +1,5 @@
 """Parse a job's `rate_limit`."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

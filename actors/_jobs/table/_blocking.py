@@ -6,27 +6,26 @@ Invariants:
 - A forked child never uses, and never ends, a connection of its parent.
 """
 
-from __future__ import annotations
-
 import atexit
 import signal
 import threading
 import time
+from collections.abc import Callable, Generator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache
 from math import inf
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from leases._sql.postgres._driver import require_psycopg
 from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._parse import backend_of, is_postgres_url
+lazy from leases._sql.sqlite._url import SqliteUrl
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Sequence
-
-    from ._control import JobControl
-    from ._values import Inserted, NewJob
+lazy from ._control import JobControl
+lazy from ._postgres._blocking import BlockingPostgres
+lazy from ._sqlite._blocking import BlockingSqlite
+lazy from ._values import Inserted, NewJob
 
 MAX_STORES: Final = 16
 """Beyond this number, the oldest is closed. A test suite makes many apps."""
@@ -114,13 +113,7 @@ def cutoff() -> float:
 def _create(url: str, app: str) -> BlockingStore:
     if is_postgres_url(url):
         require_psycopg(url)
-        from ._postgres._blocking import BlockingPostgres
-
         return BlockingPostgres(url, app)
-    from leases._sql.sqlite._url import SqliteUrl
-
-    from ._sqlite._blocking import BlockingSqlite
-
     return BlockingSqlite(SqliteUrl.parse(url), app)
 
 

@@ -23,12 +23,9 @@ These numbers are a stored format. Other releases write and read such rows, and 
 routines, so changing a number would make waiting rows look like ordinary ones.
 """
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from ._values import StoredJob
+lazy from ._values import StoredJob
 
 COMMIT_WAIT: Final = 20.0
 """The most seconds for which a job waits for a commit."""

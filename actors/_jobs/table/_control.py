@@ -4,19 +4,15 @@ A `JobStore` and a `BlockingStore` share one implementation for each database. T
 suspend, so `run_blocking` drives them without an event loop.
 """
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import starmap
 from math import inf, nextafter
 from operator import methodcaller
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol, TypeAlias, cast, get_args
+from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, cast, get_args
 
 from lifecycle._util._struct import Struct, replace
 
 from ._values import AttemptRecord, State, StoredJob, WorkerRecord
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 _start: Final = methodcaller("send", None)
 

@@ -14,8 +14,6 @@ Rejected:
 - A message from the worker. Cancellations and purges end jobs that no worker sees.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from typing import Final, NamedTuple

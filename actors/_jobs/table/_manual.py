@@ -1,10 +1,9 @@
 """The job table of synchronous tests: SQLite's SQL in memory, for any thread, on a clock that the test controls."""
 
-from __future__ import annotations
-
 import threading
+from collections.abc import Awaitable, Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lifecycle._util._environment import wall_time
 
@@ -14,14 +13,9 @@ from ._sqlite._schema import READY, SCHEDULED
 from ._sqlite._store import SqliteJobStore
 from ._sqlite._transaction import BEAT_INTERVAL, Executor, JobTransaction
 from ._values import State, WorkerDeclaration
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from ._control import JobControl
-    from ._protocol import JobStore
-    from ._values import ClaimedJob, Inserted, NewJob, Settlement, StoredJob
-
+lazy from ._control import JobControl
+lazy from ._protocol import JobStore
+lazy from ._values import ClaimedJob, Inserted, NewJob, Settlement, StoredJob
 
 _WORKER: Final = WorkerDeclaration(1, "test", (), 1)
 _EPOCH: Final = 1

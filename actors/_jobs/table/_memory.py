@@ -3,12 +3,11 @@
 No thread is involved, so nothing holds up a virtual clock, and a simulation stays deterministic.
 """
 
-from __future__ import annotations
-
 import sqlite3
-from contextlib import contextmanager, nullcontext
+from collections.abc import Awaitable, Callable, Generator, Iterable
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -16,22 +15,15 @@ from leases import ServerError
 from leases._sql.sqlite._in_memory import MemoryDatabase
 from leases.memory._network import SimulatedRequest
 from lifecycle._util._wall_clock import WallClock
+lazy from leases.memory._network import SimulatedNetwork
+lazy from lifecycle._util._environment import StoreConnection
 
 from ._sqlite._schema import create_tables
 from ._sqlite._store import SqliteJobStore
 from ._sqlite._transaction import Executor, JobTransaction
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Iterable
-    from contextlib import AbstractContextManager
-
-    from leases.memory._network import SimulatedNetwork
-    from lifecycle._util._environment import StoreConnection
-
-    from ._ends import EndMessage
-    from ._protocol import JobStore
-    from ._sqlite._transaction import Presence
-
+lazy from ._ends import EndMessage
+lazy from ._protocol import JobStore
+lazy from ._sqlite._transaction import Presence
 
 _DAY: Final = 86400.0
 

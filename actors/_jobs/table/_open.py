@@ -1,15 +1,9 @@
 """Open the job table in the database of a coordination store. Only the code for that database is imported."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from leases._store._database import MemoryDatabase, PostgresDatabase, SqliteDatabase, database_of
+lazy from leases import CoordinationStore
 
-if TYPE_CHECKING:
-    from leases import CoordinationStore
-
-    from ._protocol import JobStore
+lazy from ._protocol import JobStore
 
 
 def can_have_job_table(store: CoordinationStore) -> bool:

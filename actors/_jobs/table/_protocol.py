@@ -30,32 +30,28 @@ and a worker without a gap ignores the pace.
 A `Settlement.refund` moves the pace back, unless later claims have taken it past the time of the refunded one.
 """
 
-from __future__ import annotations
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol
 
-from typing import TYPE_CHECKING, Protocol
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from ._control import JobControl, JobDetails
-    from ._ends import EndMessage
-    from ._values import (
-        Beat,
-        ClaimedJob,
-        Cleanup,
-        HeldJob,
-        Inserted,
-        NewJob,
-        QueueDeclaration,
-        QueueRecord,
-        RateWait,
-        Settlement,
-        State,
-        StoredJob,
-        Survey,
-        WorkerDeclaration,
-    )
+lazy from ._control import JobControl, JobDetails
+lazy from ._ends import EndMessage
+lazy from ._values import (
+    Beat,
+    ClaimedJob,
+    Cleanup,
+    HeldJob,
+    Inserted,
+    NewJob,
+    QueueDeclaration,
+    QueueRecord,
+    RateWait,
+    Settlement,
+    State,
+    StoredJob,
+    Survey,
+    WorkerDeclaration,
+)
 
 
 class JobStore(Protocol):

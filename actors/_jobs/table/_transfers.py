@@ -1,18 +1,14 @@
 """The stored state of a transfer of jobs between a queue and its channel, which `actors.app` carries out."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from leases import NewerFormat, RecordDamaged
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import HeldJob
-    from leases import CoordinationStore
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import HeldJob
+lazy from leases import CoordinationStore
 
 FORMAT: Final = 1
 

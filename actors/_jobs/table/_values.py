@@ -4,18 +4,14 @@ Times are seconds since the epoch by the store's clock, and durations are second
 `cron:NAME` for a schedule.
 """
 
-from __future__ import annotations
-
 import json
+from collections.abc import Mapping
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 FORMAT: Final = 1
 

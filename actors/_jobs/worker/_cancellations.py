@@ -1,20 +1,15 @@
 """Find the claimed jobs that someone has cancelled. A cancellation only sets a flag in the job's row."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from leases import LeasesError
+lazy from actors._jobs.table._protocol import WorkerSession
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from actors._jobs.table._protocol import WorkerSession
-
-    from ._slots import Claim
+lazy from ._slots import Claim
 
 CANCEL_POLL: Final = 1.0
 """Seconds between checks while a process has jobs."""

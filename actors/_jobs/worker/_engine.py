@@ -4,10 +4,9 @@ At shutdown the workers stop first and all at once. The fetcher and the heartbea
 results are written and no other process takes over a job or a schedule that is still running.
 """
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import Final, Never, final
 
 import trio
 
@@ -26,22 +25,17 @@ from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
+lazy from actors import Supervision, System
+lazy from actors._jobs.attempt._attempts import Runner
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._store_context import StoreContext
 
 from ._enqueuer import Enqueuer
 from ._fetcher import Fetcher
 from ._heartbeat import Heartbeat
 from ._slots import Slots, Threads
 from ._worker import JobWorker
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
-
-    from actors import Supervision, System
-    from actors._jobs.attempt._attempts import Runner
-    from actors._jobs.registry._definition import JobDefinition, Registry
-    from actors._jobs.table._protocol import JobStore
-    from actors._store_context import StoreContext
-
 
 _STRATEGY: Final = one_for_one(max_restarts=1000, within=5.0, backoff=Backoff(0.01, max=2.0))
 

@@ -7,8 +7,9 @@ cancelled, another sends the rest again. Repeating an insert is harmless, becaus
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -17,18 +18,13 @@ from actors._jobs._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
 from actors._jobs.table._open import open_job_store
 from actors._jobs.table._values import Inserted, QueueDeclaration
 from leases import LeasesError
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import NewJob
+lazy from actors._store_context import StoreContext
 
 from ._metrics import Counters
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs.registry._definition import JobDefinition, Registry
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import NewJob
-    from actors._store_context import StoreContext
-
 
 MAX_BATCH: Final = 500
 MAX_BATCH_BYTES: Final = 1_000_000

@@ -16,11 +16,10 @@ only when the actor is down. Other tasks change the state and wake `_run`, and `
 alone. The names of the four tasks are part of recorded replays, such as "fetcher:_run", so renaming one breaks those.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import Final, Never, final
 
 import trio
 
@@ -32,22 +31,17 @@ from actors._workers._process import Attempt, process_jobs
 from leases import LeasesError
 from lifecycle._util._background import running
 from lifecycle._util._struct import replace
+lazy from actors import System
+lazy from actors._jobs.table._protocol import WorkerSession
+lazy from actors._jobs.table._values import ClaimedJob
+lazy from actors._store_context import StoreContext
 
 from ._cancellations import CANCEL_POLL, Cancellations
 from ._rate_waits import RateWaits
 from ._slots import Claim, allot
 from ._wait_log import DECLINED, STOPPING, STORE_ERROR, WaitLog
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Sequence
-
-    from actors import System
-    from actors._jobs.table._protocol import WorkerSession
-    from actors._jobs.table._values import ClaimedJob
-    from actors._store_context import StoreContext
-
-    from ._metrics import Counters
-    from ._slots import Slots, Threads
+lazy from ._metrics import Counters
+lazy from ._slots import Slots, Threads
 
 # All in seconds.
 SETTLE_DELAY: Final = 0.025

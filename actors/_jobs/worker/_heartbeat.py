@@ -1,8 +1,6 @@
 """The actor that keeps a process's claims alive, rescues those of dead processes, and deletes old rows."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import Final, Never, final
 
 import trio
 
@@ -11,13 +9,11 @@ from actors._store_retry import CallRetry
 from leases import LeasesError
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs.table._protocol import JobStore, WorkerSession
+lazy from actors._store_context import StoreContext
 
-if TYPE_CHECKING:
-    from actors._jobs.table._protocol import JobStore, WorkerSession
-    from actors._store_context import StoreContext
-
-    from ._fetcher import Fetcher
-    from ._metrics import Counters
+lazy from ._fetcher import Fetcher
+lazy from ._metrics import Counters
 
 # All in seconds.
 REPORT_DELAY: Final = 1.0

@@ -1,22 +1,17 @@
 """Count a process's jobs for its heartbeat, and for the `tenure_channels_*` metrics."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
 from math import ceil, inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from actors._queue_metrics import ChannelCounters
 from leases import LeasesError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord
 
 # All in seconds.
 BACKLOG_DELAY: Final = 1.0

@@ -11,17 +11,13 @@ time. A standby is then shorter, and at the end of each call, its worker looks w
 Rejected: Every worker asks for every start, which cost ten workers eleven store calls for each.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from random import Random
 
-if TYPE_CHECKING:
-    from random import Random
+lazy from actors._jobs.table._values import RateWait
 
-    from actors._jobs.table._values import RateWait
-
-    from ._slots import Slots
+lazy from ._slots import Slots
 
 MIN_WAIT: Final = 0.005
 """In seconds. It is within `PACE_SLACK`, so a high rate is claimed in batches without loss."""

@@ -4,25 +4,20 @@ A process claims only for free slots, so that any other process can take the res
 average under a millisecond. Priority applies within a queue, and queues take turns.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
+from collections.abc import Callable, Iterable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
+lazy import trio
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    import trio
-
-    from actors._jobs.attempt._attempts import Call
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._values import ClaimedJob, Failure
-    from actors._workers._outage import Outage
-    from actors._workers._process import Attempt
+lazy from actors._jobs.attempt._attempts import Call
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._values import ClaimedJob, Failure
+lazy from actors._workers._outage import Outage
+lazy from actors._workers._process import Attempt
 
 DEFAULT_THREADS: Final = 16
 

@@ -4,19 +4,14 @@ It only reads the fetcher's state and makes no store call, so the log level cann
 is that it cannot tell apart the reasons that only the store knows, such as a pause and a lock key.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Collection, Iterable
+from typing import Final, final
 
 from lifecycle._util._logs import get_logger
 
 from ._slots import allot
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from ._slots import Slots, Threads
+lazy from ._slots import Slots, Threads
 
 STOPPING: Final = "the process is stopping"
 STORE_ERROR: Final = "a call to the store has failed, and the process waits before it tries again"

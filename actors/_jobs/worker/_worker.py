@@ -4,11 +4,9 @@ Invariant: each claim that a task takes is settled once, on every way out, or el
 ignores the settlement of a claim that this process has lost.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, Never, final
+from typing import Final, Never, final
 
 import trio
 
@@ -29,17 +27,14 @@ from actors._workers._process import RUNS_ISOLATED, Attempt
 from lifecycle._util._fresh_context import template_context
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
+lazy from actors._jobs.attempt._attempts import Runner
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._store_context import StoreContext
+lazy from actors._workers._base import WorkerRun
 
 from ._slots import Claim
-
-if TYPE_CHECKING:
-    from actors._jobs.attempt._attempts import Runner
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._store_context import StoreContext
-    from actors._workers._base import WorkerRun
-
-    from ._fetcher import Fetcher
-    from ._metrics import Counters
+lazy from ._fetcher import Fetcher
+lazy from ._metrics import Counters
 
 YIELD_AFTER: Final = 0.005
 """Seconds for which a task may run one job after another without a checkpoint."""

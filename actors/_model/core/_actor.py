@@ -9,12 +9,10 @@ from lifecycle._util._annotations import base_arguments
 
 from ._handlers import HandlerTable, check_complete, check_decorated, compile_handlers, undecorated_methods
 from ._methods._decorator import methods_of
-
-if TYPE_CHECKING:
-    from ._context import ActorContext
-    from ._idle._wait import ChildProcess
-    from ._inbox import Inbox
-    from ._message import Exit
+lazy from ._context import ActorContext
+lazy from ._idle._wait import ChildProcess
+lazy from ._inbox import Inbox
+lazy from ._message import Exit
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

@@ -1,9 +1,7 @@
 """Run the background tasks of an actor, and decide what their exceptions mean for it."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import trio
 
@@ -12,18 +10,13 @@ from actors._errors import ActorStopped, NoMembers, NoSuchActor, SystemStopped
 from actors._model.stopping._losses import note_crash, note_dropped
 from lifecycle._util._callables import name_of
 from lifecycle._util._exceptions import leaves, split_failure
+lazy from lifecycle import TaskHandle
 
 from ._current import CANCELLABLE_TASK, CURRENT, SERVICE_OWNER
 from ._namespace import children_of
 from ._open_scopes import ScopeGuard
 from ._recovery import note_failed_handler, recovery_of, task_failed, work_interrupted
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle import TaskHandle
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 _REFUSALS = (ActorStopped, NoMembers, NoSuchActor, SystemStopped)
 

@@ -14,25 +14,20 @@ The call of a background task runs beside handlers anyway, and often ends only w
 tells it to. So its task and the hook wait for it only briefly.
 """
 
-from __future__ import annotations
-
 import logging
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from trio.lowlevel import current_task
 
 from actors._model.stopping._progress import policy_of
 from lifecycle._tasks._deadline import cleanup_reserve, scope_until
 from lifecycle._tasks._task import enclosing_tasks
+lazy from lifecycle._lanes._call import Call
 
 from ._current import current_cell
 from ._deadlock import must_await
-
-if TYPE_CHECKING:
-    from lifecycle._lanes._call import Call
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 BRIEF_WAIT: Final = 0.5
 """Seconds to wait for the call of a background task. Siblings stop one after another, so their waits add up."""

@@ -1,14 +1,13 @@
 """Adapters for the things an actor can be spawned from: a class, an instance, a factory or an async function."""
 
-from __future__ import annotations
-
 import inspect
 import logging
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from copy import copy
 from gc import get_referents
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, final, get_args, get_origin, get_type_hints
+from typing import Any, final, get_args, get_origin, get_type_hints
 
 from actors._errors import NEEDS_INBOX, InvalidSetting, NotABody
 from actors._mailbox._settings import Mailbox
@@ -25,6 +24,7 @@ from lifecycle._util._callables import (
     signature_of,
     wraps_async,
 )
+lazy from actors._model.telemetry._tracing import Tracer
 
 from ._actor import Actor, is_actor
 from ._dispatch import bind
@@ -32,13 +32,8 @@ from ._handlers import NUMERIC_PROMOTIONS
 from ._inbox import Inbox
 from ._loop import serve
 from ._open_scopes import ScopeGuard
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._model.telemetry._tracing import Tracer
-
-    from ._cell import Cell
+lazy from ._cell import Cell
+lazy from ._trace_hooks import TracedInbox
 
 _DECLARES_MAILBOX = (type, FunctionType, Actor)
 _HOLDS_STATE = (MethodType, Actor)
@@ -163,8 +158,6 @@ def _start(body: Callable[..., Any], inbox: object, args: tuple[Any, ...]) -> Aw
 async def _call_traced(
     tracer: Tracer, cell: Cell, inbox: Inbox[Any], body: Callable[..., Awaitable[None]], args: tuple[Any, ...]
 ) -> None:
-    from ._trace_hooks import TracedInbox
-
     with ExitStack() as span:
         await _start(body, TracedInbox(tracer, cell, inbox, span), args)
 

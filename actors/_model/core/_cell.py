@@ -33,12 +33,12 @@ Rejected:
   only when a task waits.
 """
 
-from __future__ import annotations
-
+import contextvars
 import weakref
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -50,39 +50,35 @@ from actors._model.stopping._losses import causes_of, has_stopped_too_early, is_
 from actors._model.stopping._progress import limit_start
 from lifecycle._tasks._task import TaskRecord
 from lifecycle._util._error_observers import report_caught
+lazy from actors._errors import Progress
+lazy from actors._mailbox._settings import Mailbox
+lazy from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.mailbox._traced import TracedMessageQueue
+lazy from actors._model.stopping._needs import Delegates, Needs
+lazy from actors._model.supervision._supervisor import Supervisor
+lazy from lifecycle import StopMode, TaskGroup, TaskKind
 
 from ._cell_state import STOP_SEVERITY, TRANSITIONS
 from ._message import Exit
 from ._recovery import decide, note_if_lost_in_crash, work_interrupted
 from ._ref import Ref
 from ._waits import RESUME
-
-if TYPE_CHECKING:
-    import contextvars
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from actors._errors import Progress
-    from actors._mailbox._settings import Mailbox
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.stopping._needs import Delegates, Needs
-    from actors._model.supervision._supervisor import Supervisor
-    from lifecycle import StopMode, TaskGroup, TaskKind
-
-    from ._actor import Actor
-    from ._body import Body
-    from ._cell_state import InstanceState, LoopSignal, Runner, State as State, StopOrigin, SupervisionState
-    from ._child_supervisor import ChildSupervisor
-    from ._context import ActorContext
-    from ._deadlock import BlockingWaits
-    from ._deferred import DeferredMessages
-    from ._dispatch import Behaviors
-    from ._links import Links
-    from ._message import DeadReason
-    from ._namespace import ChildNamespace
-    from ._recovery import Recovery
-    from ._reply import Ask
-    from ._resources import Resources
-    from ._system_core import SystemCore
+lazy from ._actor import Actor
+lazy from ._body import Body
+lazy from ._cell_state import InstanceState, LoopSignal, Runner, State as State, StopOrigin, SupervisionState
+lazy from ._child_supervisor import ChildSupervisor
+lazy from ._context import ActorContext
+lazy from ._deadlock import BlockingWaits
+lazy from ._deferred import DeferredMessages
+lazy from ._dispatch import Behaviors
+lazy from ._links import Links
+lazy from ._message import DeadReason
+lazy from ._namespace import ChildNamespace
+lazy from ._recovery import Recovery
+lazy from ._reply import Ask
+lazy from ._resources import Resources
+lazy from ._system_core import SystemCore
 
 UNAVAILABLE_LOAD = 1_000_000
 """The load penalty for an actor that is not running, so that routers choose it last."""
@@ -711,12 +707,8 @@ class Cell(TaskRecord):
 def create_mailbox(spec: Mailbox, cell: Cell) -> MessageQueue:
     """Create an actor's message queue. Budget and tracing support are imported only when needed."""
     if spec.budget is not None:
-        from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
-
         made = BudgetedMessageQueue if cell.system.tracer is None else TracedBudgetedMessageQueue
         return made(spec, spec.budget, cell)
     if cell.system.tracer is not None:
-        from actors._model.mailbox._traced import TracedMessageQueue
-
         return TracedMessageQueue(spec, cell)
     return MessageQueue(spec, cell)

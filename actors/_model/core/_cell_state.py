@@ -26,8 +26,6 @@ A request can arrive in any state, so each independent concern has a small state
 The last two are in `Cell.recovery`, because most actors never need them.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 State = Literal["starting", "running", "restarting", "stopping", "ended"]

@@ -1,16 +1,13 @@
 """What a supervised actor needs of its supervisor."""
 
-from __future__ import annotations
+from typing import Any, Protocol
 
-from typing import TYPE_CHECKING, Any, Protocol
+lazy from actors._model.supervision._policy import RestartKind, Strategy
 
-if TYPE_CHECKING:
-    from actors._model.supervision._policy import RestartKind, Strategy
-
-    from ._cell import Cell
-    from ._cell_state import SupervisorDecision
-    from ._context import ActorContext
-    from ._message import Exit
+lazy from ._cell import Cell
+lazy from ._cell_state import SupervisorDecision
+lazy from ._context import ActorContext
+lazy from ._message import Exit
 
 
 class ChildSupervisor(Protocol):

@@ -1,11 +1,11 @@
 """`ActorContext`: the operations available to a running actor."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Generator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Generic, TypeVar, final, overload
+from typing import Generic, TypeVar, final, overload
 
 import trio
 
@@ -16,6 +16,7 @@ from lifecycle._tasks._task import CancellableTask
 from lifecycle._util._callables import check_synchronous, name_of
 from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
+lazy from lifecycle import DedicatedThread, TaskHandle, ThreadStop
 
 from ._background import run_task, thread_raised
 from ._deferred import deferred_of, sender_of
@@ -27,22 +28,15 @@ from ._ref import checked_cell_of
 from ._resources import enter
 from ._spawner import Spawner
 from ._timers import Repetition
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
-
-    from lifecycle import DedicatedThread, TaskHandle, ThreadStop
-
-    from ._actor import Actor
-    from ._cell import Cell
-    from ._logs import ActorLog
-    from ._message import Request, Terminated
-    from ._namespace import ChildNamespace
-    from ._ref import AnyRef, Ref
-    from ._reply import DeferredReply
-    from ._system import System
-    from ._timers import Mode, Timer
+lazy from ._actor import Actor
+lazy from ._cell import Cell
+lazy from ._logs import ActorLog
+lazy from ._message import Request, Terminated
+lazy from ._namespace import ChildNamespace
+lazy from ._ref import AnyRef, Ref
+lazy from ._reply import DeferredReply
+lazy from ._system import System
+lazy from ._timers import Mode, Timer
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -121,8 +115,6 @@ class ActorContext(Spawner, Generic[M_contra]):
 
         Each event includes the actor's path and generation and the current trace ID. See `lifecycle.EventLog`.
         """
-        from ._logs import ActorLog
-
         return ActorLog(self.cell_)
 
     @property

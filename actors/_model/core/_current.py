@@ -1,16 +1,11 @@
 """The context variable that identifies the running actor."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
 
 from lifecycle._util._fork import clear_in_child
+lazy from lifecycle import TaskHandle
 
-if TYPE_CHECKING:
-    from lifecycle import TaskHandle
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 CURRENT: ContextVar[Cell | None] = ContextVar("tenure_actor", default=None)
 clear_in_child(CURRENT)

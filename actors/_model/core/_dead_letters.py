@@ -1,9 +1,8 @@
 """Count, retain and publish messages that will never be processed."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
-from typing import TYPE_CHECKING, Literal, final
+from collections.abc import Mapping
+from typing import Literal, final
 
 from actors._errors import describe_non_message
 from lifecycle._util._logs import get_logger
@@ -11,13 +10,9 @@ from lifecycle._util._logs import get_logger
 from ._internals import cell_of, queue_of
 from ._links import links_of
 from ._message import DeadLetter
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from ._cell import Cell
-    from ._message import DeadReason
-    from ._ref import Ref
+lazy from ._cell import Cell
+lazy from ._message import DeadReason
+lazy from ._ref import Ref
 
 MAX_RECENT = 100
 

@@ -7,8 +7,6 @@ If it does not, an asker records its deadline before it suspends, and later chan
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

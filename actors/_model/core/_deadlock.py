@@ -21,28 +21,21 @@ the asks backward. Other edges are computed on demand and cannot be followed bac
 may be the end of one.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Self, TypeAlias, final
+from collections.abc import Callable, Collection, Generator, Iterable
+from typing import Self, final
 
 from trio.lowlevel import current_task
+lazy import trio
 
 from actors._errors import AskCycle
 from lifecycle._util._context_manager import contextmanager
+lazy from actors._model.mailbox._blocked_sends import BlockedSend
 
 from ._current import current_cell
+lazy from ._cell import Cell
+lazy from ._reply import Ask
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Generator, Iterable
-
-    import trio
-
-    from actors._model.mailbox._blocked_sends import BlockedSend
-
-    from ._cell import Cell
-    from ._reply import Ask
-
-Edge: TypeAlias = "tuple[Cell, ...]"
+type Edge = tuple[Cell, ...]
 
 _BACKWARD_STEPS = 16
 """The asks that `_may_form_cycle` may follow, in addition to one for each edge that a search would begin with."""

@@ -4,11 +4,10 @@ None of them outlives the incarnation unanswered. A restart fails the deferred r
 termination fails or discards both.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Any, final
+from collections.abc import Callable, Collection, Sized
+from typing import Any, final
 
 from trio.lowlevel import current_task, in_trio_task
 
@@ -23,16 +22,11 @@ from actors._model.mailbox._envelopes import (
     marked,
     uncharge,
 )
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._current import CURRENT
 from ._reply import FAILED_BY_HANDLER, Ask, DeferredReply, UnawaitedRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sized
-
-    from actors._model.mailbox._envelopes import MessageEnvelope
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 
 @final

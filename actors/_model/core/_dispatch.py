@@ -4,24 +4,20 @@
 budgets wrap the handlers here, so the loop has no check for either.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, final
+from typing import Any, final
 
 from actors._errors import InvalidSetting
 from actors._model.mailbox._envelopes import uncharge
 from actors._model.mailbox._queue import NO_HANDLERS, NONE_INLINE
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
+lazy from ._actor import Actor
+lazy from ._cell import Cell
+lazy from ._trace_hooks import traced_async, traced_sync
 
-    from actors._model.mailbox._envelopes import MessageEnvelope
-
-    from ._actor import Actor
-    from ._cell import Cell
-
-_Wrap: TypeAlias = "Callable[[Cell, Callable[[Any, Any], Any]], Callable[[Any, Any], Any]]"
+type _Wrap = Callable[[Cell, Callable[[Any, Any], Any]], Callable[[Any, Any], Any]]
 
 
 def bind(cell: Cell, target: Actor[Any]) -> None:
@@ -32,8 +28,6 @@ def bind(cell: Cell, target: Actor[Any]) -> None:
     cell.async_handlers = table.async_handlers
     tracer = cell.system.tracer
     if tracer is not None:
-        from ._trace_hooks import traced_async, traced_sync
-
         _wrap_handlers(cell, partial(traced_sync, tracer), partial(traced_async, tracer))
     if cell.mailbox.charged:
         _wrap_handlers(cell, _releasing_sync, _releasing_async)

@@ -39,26 +39,21 @@ Rejected:
 - A longer time slice, which would save more than the empty rounds. It would delay every other task.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
+lazy from trio.lowlevel import Task
+
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._task_steps import EmptyRounds, TaskSteps, can_step
 from ._waits import RESUME, prepare_wait, wait_again
-
-if TYPE_CHECKING:
-    from trio.lowlevel import Task
-
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._loop import TimeSlice
-    from ._reply import Ask
+lazy from ._loop import TimeSlice
+lazy from ._reply import Ask
 
 _QUEUED: Final = object()
 """The `custom_sleep_data` of a task in the queue, unless `has_backlog` has replaced it with its mailbox."""

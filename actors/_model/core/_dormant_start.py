@@ -5,13 +5,12 @@ is a third of the cost of this spawn. So once it has started a dormant actor, `s
 other actors of that class. The cell is the same (`test_both_forms_of_a_spawn_give_the_same_actor`).
 """
 
-from __future__ import annotations
-
 import weakref
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from trio.lowlevel import enable_ki_protection
+lazy from trio.lowlevel import Task
 
 from actors._mailbox._settings import Mailbox
 from actors._model.telemetry._tracing import clear_trace_context
@@ -22,12 +21,8 @@ from ._current import CURRENT, current_cell
 from ._ref import Ref
 from ._runner._dormant import mark_step
 from ._start import continue_start, raise_start_failed
-
-if TYPE_CHECKING:
-    from trio.lowlevel import Task
-
-    from ._actor import Actor
-    from ._namespace import ChildNamespace
+lazy from ._actor import Actor
+lazy from ._namespace import ChildNamespace
 
 MAX_CLASSES: Final = 256
 """The maximum size of `DormantActors.plain_classes`, for a program that keeps creating classes."""

@@ -8,22 +8,17 @@ Rejected: Making the references to the cell weak. The hot paths read them for ea
 is not the cell for `is`, cannot be hashed and can expire.
 """
 
-from __future__ import annotations
-
 import weakref
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 from actors._model.mailbox._queue import NO_HANDLERS
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._cell import Cell, create_mailbox
 from ._current import CURRENT
 from ._internals import queue_of
 from ._ref import Ref
-
-if TYPE_CHECKING:
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._context import ActorContext
+lazy from ._context import ActorContext
 
 
 @final

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Callable, Coroutine
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType
-from typing import TYPE_CHECKING, Any, cast, final, overload
+from typing import Any, cast, final, overload
 
 import attrs
 import trio
@@ -19,14 +20,9 @@ from ._methods._decorator import Method
 from ._methods._handlers import check_has_methods, method_handlers
 from ._methods._ref_errors import HANDLES_MARK
 from ._raises import catching_async, catching_sync, check_raises, declare
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from ._message import Asked
-    from ._raises import ErrorClasses
-    from ._reply import DeferredReply
-
+lazy from ._message import Asked
+lazy from ._raises import ErrorClasses
+lazy from ._reply import DeferredReply
 
 COROUTINE: Any = CoroutineType
 """Typed as `Any`, so that comparing a reply's type with it narrows nothing."""

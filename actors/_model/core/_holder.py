@@ -1,11 +1,10 @@
 """Hold one context manager open in a task of its own, for an actor (`_resources`) or a system (`_system_resources`)."""
 
-from __future__ import annotations
-
 import inspect
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 import trio
 from trio.lowlevel import Abort, Task, current_task, in_trio_task, reschedule, wait_task_rescheduled
@@ -14,9 +13,6 @@ from lifecycle import leaves
 from lifecycle._util._callables import name_of
 from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
 from lifecycle._util._exceptions import split_failure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MAX_RESOURCES: Final = 10_000
 """The maximum number of managers that one instance or one system holds."""

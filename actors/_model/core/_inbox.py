@@ -1,9 +1,7 @@
 """`Inbox`: the receiving side of a function actor's mailbox."""
 
-from __future__ import annotations
-
 from time import perf_counter
-from typing import TYPE_CHECKING, Final, Generic, Never, Self, TypeVar, final
+from typing import Final, Generic, Never, Self, TypeVar, final
 
 import trio
 from trio.lowlevel import checkpoint, current_task
@@ -11,6 +9,7 @@ from trio.lowlevel import checkpoint, current_task
 from actors._errors import NoReply, NotCurrentMessage, already_replied
 from actors._model.mailbox._envelopes import BudgetedEnvelope, uncharge
 from lifecycle._util._callables import resolved
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._blocking import blocks_messages, wait_before_message
 from ._deferred import deferred_of
@@ -19,15 +18,11 @@ from ._loop import serve, wait_for_kill
 from ._open_scopes import ScopeGuard, open_nurseries
 from ._reply import DeferredReply
 from ._waits import prepare_wait, wait_again
-
-if TYPE_CHECKING:
-    from actors._model.mailbox._envelopes import MessageEnvelope
-
-    from ._actor import Actor
-    from ._cell import Cell
-    from ._context import ActorContext
-    from ._message import Asked, Request
-    from ._reply import Ask
+lazy from ._actor import Actor
+lazy from ._cell import Cell
+lazy from ._context import ActorContext
+lazy from ._message import Asked, Request
+lazy from ._reply import Ask
 
 M_co = TypeVar("M_co", covariant=True)
 

@@ -30,10 +30,11 @@ Rejected:
 - Running the handler inside `tell`. A sender could be reentered in the middle of its own handler.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from trio.lowlevel import Task
 
 from actors._errors import ActorCrashed
 from actors._model.mailbox._envelopes import INLINE
@@ -42,24 +43,16 @@ from lifecycle import ContractViolation
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_caught, report_received
 from lifecycle._util._exceptions import with_ordinary_errors
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._current import current_cell
 from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._open_scopes import INNERMOST_SCOPE, close_inline_scopes
 from ._recovery import recovery_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from trio.lowlevel import Task
-
-    from actors._model.mailbox._envelopes import MessageEnvelope
-
-    from ._cell import Cell
-    from ._loop import TimeSlice
-    from ._message import Asked
-    from ._ref import Ref
-
+lazy from ._cell import Cell
+lazy from ._loop import TimeSlice
+lazy from ._message import Asked
+lazy from ._ref import Ref
 
 PENDING: Final = object()
 """Returned instead of a reply if the message was stashed, deferred or failed."""

@@ -4,12 +4,11 @@ Nothing here changes a cell or adds work per message. For the statistics, a task
 and adds the differences to the totals. Rare events (starts, exits, crashes and dead letters) are counted immediately.
 """
 
-from __future__ import annotations
-
 import os
 from collections import OrderedDict
+from collections.abc import Collection, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -19,15 +18,10 @@ from actors._model.telemetry._dump import ActorDump, TreeDump
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._tasks._stack import task_stack
 from lifecycle._util._callables import name_of
+lazy from lifecycle import TaskGroup
 
 from ._cell import Cell
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from lifecycle import TaskGroup
-
-    from ._system_core import SystemCore
+lazy from ._system_core import SystemCore
 
 SAMPLE_BATCH: Final = 100
 """The number of actors sampled between checkpoints."""

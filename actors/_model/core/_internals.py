@@ -6,17 +6,14 @@ that runs for each message reads `Ref._mailbox` itself, to save a call.
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
+from typing import Any
 
-from typing import TYPE_CHECKING, Any
+lazy from actors._model.mailbox._queue import MessageQueue
 
-if TYPE_CHECKING:
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._cell import Cell
-    from ._ref import Ref
-    from ._system import System
-    from ._system_core import SystemCore
+lazy from ._cell import Cell
+lazy from ._ref import Ref
+lazy from ._system import System
+lazy from ._system_core import SystemCore
 
 
 def core_of(system: System) -> SystemCore:

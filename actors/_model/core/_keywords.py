@@ -1,13 +1,9 @@
 """The error for a keyword argument that `spawn`, `supervise`, `pool` or `Child` does not take."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection
+from typing import Final
 
 from lifecycle._util._callables import name_of, signature_of
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
 
 _CHILD: Final = "supervise(one_for_one(), Child({body}, {option}=...))"
 _STRATEGY: Final = "a strategy, which supervise() and pool(strategy=...) take: one_for_one({option}=...)"

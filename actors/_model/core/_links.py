@@ -4,21 +4,16 @@ Watches are recorded at both ends, so that whichever actor terminates first can 
 accumulates references to terminated ones.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any, final
+from collections.abc import Callable, Collection
+from typing import Any, final
 
 from actors._errors import HandlerMissing, MessageRefused, WrongThread
 from lifecycle._util._error_observers import report_received
 
 from ._message import Terminated
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from ._cell import Cell
-    from ._ref import Ref
+lazy from ._cell import Cell
+lazy from ._ref import Ref
 
 
 @final

@@ -1,16 +1,12 @@
 """Structured logging with the actor's path, generation and trace ID."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from lifecycle import EventLog
 from lifecycle._util._logs import current_trace_id
 
 from ._current import current_cell
-
-if TYPE_CHECKING:
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 
 @final

@@ -29,23 +29,26 @@ Rejected:
 - Running class actors on `Inbox`, like function actors. That adds a coroutine per message.
 """
 
-from __future__ import annotations
-
 import types
 from collections import deque
+from collections.abc import Callable, Generator
 from inspect import isbuiltin
 from math import inf
 from threading import get_ident
 from time import perf_counter
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 import trio
 from trio.lowlevel import RunVar, checkpoint, current_clock, current_task
+lazy from outcome import Outcome
+lazy from trio.lowlevel import Task
 
 from actors._model.mailbox._envelopes import NO_ITEM
 from actors._model.mailbox._queue import NO_HANDLERS
 from actors._model.mailbox._wakeups import DelayedWakeups
 from lifecycle._util._callables import refuse_coroutine
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._blocking import wait_before_message
 from ._dispatch import adopt_subclass, dispatch_inline
@@ -54,18 +57,7 @@ from ._handlers import COROUTINE, PLAIN_HANDLER
 from ._inline import hand_off, raise_inline_error, wake_told
 from ._open_scopes import INNERMOST_SCOPE, close_open_scopes, current_runner, handler_of, innermost_scope, is_cancelled
 from ._waits import RESUME, prepare_wait
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from outcome import Outcome
-    from trio.lowlevel import Task
-
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._cell import Cell
-
+lazy from ._cell import Cell
 
 MAX_MESSAGES = 64
 """The maximum number of messages per slice."""

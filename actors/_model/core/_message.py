@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, Protocol, Self, TypeVar
+from typing import Any, ClassVar, Generic, Literal, Protocol, Self, TypeVar
 
 import attrs
 
 from lifecycle._util._contents import class_only
 from lifecycle._util._text import cause_repr
+lazy from actors._model.routing._topic import Topic
 
-if TYPE_CHECKING:
-    from actors._model.routing._topic import Topic
-
-    from ._ref import AnyRef
+lazy from ._ref import AnyRef
 
 R = TypeVar("R")  # Invariant, or a type checker would accept a reply of any type for a `Request[R]`.
 R_co = TypeVar("R_co", covariant=True)

@@ -1,21 +1,17 @@
 """Actor names and paths."""
 
-from __future__ import annotations
-
 from threading import get_ident
-from typing import TYPE_CHECKING, final
+from typing import final
+
+lazy from trio.lowlevel import Task
 
 from actors._errors import NameInvalid, NameTaken, SystemStopped, WrongThread
 from lifecycle import GroupClosed, GroupPoisoned, TaskGroup
+lazy from actors._model.supervision._supervisor import Supervisor
+lazy from lifecycle._util._terms import Term
 
-if TYPE_CHECKING:
-    from trio.lowlevel import Task
-
-    from actors._model.supervision._supervisor import Supervisor
-    from lifecycle._util._terms import Term
-
-    from ._cell import Cell
-    from ._system_core import SystemCore
+lazy from ._cell import Cell
+lazy from ._system_core import SystemCore
 
 MAX_NAME_LENGTH = 200
 

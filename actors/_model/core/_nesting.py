@@ -8,26 +8,21 @@ Rejected: Letting an entered system finish its work in an interrupted batch, unl
 may use what the main function has just closed.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from actors._errors import ActorStopped, SystemStopped
 from lifecycle import leaves
 from lifecycle._runtime._block import enclosing_block
+lazy from lifecycle import ServiceContext, ShutdownDeadline
 
 from ._current import current_cell
 from ._system_resources import entering_holder
-
-if TYPE_CHECKING:
-    from lifecycle import ServiceContext, ShutdownDeadline
-
-    from ._holder import Holder
-    from ._system_core import SystemCore
+lazy from ._holder import Holder
+lazy from ._system_core import SystemCore
 
 
 @final

@@ -7,12 +7,11 @@ private attributes. If those are missing, nothing is detected.
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Sized
 from contextlib import suppress
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import trio
 from trio.lowlevel import current_task
@@ -21,10 +20,7 @@ from lifecycle import ContractViolation
 from lifecycle._util._exceptions import split_cancelled
 from lifecycle._util._trio_internals import find_internal
 
-if TYPE_CHECKING:
-    from collections.abc import Sized
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 POLL_INTERVAL: Final = 0.01
 """Seconds between checks of whether the tasks of an abandoned nursery have ended."""

@@ -1,11 +1,10 @@
 """`open_system`: start an actor system, shut it down, and propagate its failures."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Literal, Self, final
+from typing import Literal, Self, final
 
 import trio
 
@@ -16,17 +15,12 @@ from lifecycle._util._error_observers import report_interrupted, report_received
 from lifecycle._util._event_loop import require_trio
 from lifecycle._util._exceptions import interrupted_exit, split_cancelled
 from lifecycle._util._logs import get_logger
+lazy from actors._model.telemetry._tracing import Tracer
+lazy from lifecycle import ServiceContext
 
 from ._nesting import Nesting, is_refused_call
 from ._system_core import SystemCore
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from actors._model.telemetry._tracing import Tracer
-    from lifecycle import ServiceContext
-
-    from ._system import System
+lazy from ._system import System
 
 _log = get_logger("tenure.actors")
 

@@ -5,26 +5,20 @@ itself is not replaced. Its other decorators therefore see the exception in whic
 transaction still rolls back, and a direct call such as `super().get(msg)` raises as usual.
 """
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
+from typing import Any, Final, TypeAlias, cast
 from weakref import WeakKeyDictionary
 
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exception_tree import leaves
 from lifecycle._util._exceptions import split_cancelled
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._deferred import deferred_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from actors._model.mailbox._envelopes import MessageEnvelope
-
-    from ._actor import Actor
-    from ._cell import Cell
+lazy from ._actor import Actor
+lazy from ._cell import Cell
 
 ErrorClasses: TypeAlias = tuple[type[Exception], ...]
 

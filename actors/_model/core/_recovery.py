@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
@@ -26,10 +26,8 @@ from lifecycle._util._tracebacks import application_line
 
 from ._message import Exit
 from ._restart_log import RestartLog
-
-if TYPE_CHECKING:
-    from ._cell import Cell
-    from ._cell_state import Shortfall, SupervisorDecision
+lazy from ._cell import Cell
+lazy from ._cell_state import Shortfall, SupervisorDecision
 
 MAX_LOSS_KINDS = 5
 """The report names the first few. Its notes count all dropped messages."""

@@ -18,8 +18,6 @@ Rejected:
 - A cancel scope for `timeout`. It costs about ten times as much as an inline ask.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 from math import inf
 from threading import get_ident
@@ -33,6 +31,7 @@ from actors._model.stopping._slow_stop import warn_if_slow
 from actors._model.stopping._work import not_working
 from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_received
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._current import current_cell
 from ._deadlock import TrackedWait, begin_ask, end_ask, stop_edges
@@ -42,12 +41,8 @@ from ._internals import cell_of
 from ._methods._ref_errors import missing_attribute
 from ._open_scopes import INNERMOST_SCOPE, uncancelled_task
 from ._reply import Ask, check_timeout, raise_timeout
-
-if TYPE_CHECKING:
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._cell import Cell
-    from ._message import Asked, Exit
+lazy from ._cell import Cell
+lazy from ._message import Asked, Exit
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

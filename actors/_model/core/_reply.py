@@ -5,11 +5,11 @@ cancellation. A reply that comes after the caller has left is counted and droppe
 nor a timer per request; see `AskTimeouts`.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, NoReturn, final
+from typing import Any, Final, NoReturn, final
+lazy from datetime import timedelta
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -18,19 +18,12 @@ from actors._errors import AskCycle, already_replied
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._validation import is_number
+lazy from actors._model.telemetry._tracing import TracedMessage
 
 from ._deadline import deadline_of, record_deadline
 from ._timer_queue import TimerQueue
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import timedelta
-
-    from actors._model.telemetry._tracing import TracedMessage
-
-    from ._cell import Cell
-    from ._timer_queue import TimerEntry
-
+lazy from ._cell import Cell
+lazy from ._timer_queue import TimerEntry
 
 FAILED_BY_HANDLER: Final = object()
 """The `value` of an ask that a declared exception has failed. A task may still hold its `DeferredReply`, and cannot

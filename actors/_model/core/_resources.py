@@ -19,10 +19,8 @@ Rejected: Entering the manager in the actor's own task. Its cancel scopes would 
 single handler.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import trio
 from trio.lowlevel import Task, current_task
@@ -34,10 +32,8 @@ from lifecycle._util._acquisitions import acquiring
 from ._blocking import wait_for_calls
 from ._holder import MAX_RESOURCES, Holder, check_manager
 from ._recovery import cleanup_timed_out, work_interrupted
-
-if TYPE_CHECKING:
-    from ._cell import Cell
-    from ._message import Exit
+lazy from ._cell import Cell
+lazy from ._message import Exit
 
 
 @final

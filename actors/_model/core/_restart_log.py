@@ -9,21 +9,17 @@ Rejected: A timer in a seeded test. Its wake-up would change the order of tasks 
 line waits for the next step of any task of the same process.
 """
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._environment import ENVIRONMENT, seeded_process, simulated_environment
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._cell import Cell
+lazy from ._cell import Cell
 
 STABLE_AFTER: Final = 10.0
 """Seconds. It is twice the default timeout of a store call."""

@@ -5,11 +5,10 @@ same reason it keeps running after the last start, except in a test. There its w
 that a seed gives, and a virtual clock would jump to it.
 """
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from trio.lowlevel import current_clock
 
@@ -17,13 +16,9 @@ from lifecycle._util._acquisitions import acquiring_since
 from lifecycle._util._tracebacks import application_frame
 
 from ._body import is_proxy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._cell import Cell
-    from ._system_core import SystemCore
-    from ._timer_queue import TimerEntry
+lazy from ._cell import Cell
+lazy from ._system_core import SystemCore
+lazy from ._timer_queue import TimerEntry
 
 SLOW_START: Final = 30.0
 """Seconds after which a start is logged."""

@@ -4,16 +4,22 @@ This is the only module of the core that calls the layers above it, because `sup
 methods of its classes. It imports those layers on first use.
 """
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Never, overload
+from typing import Any, Concatenate, Never, overload
 
 import trio
 
 from actors._errors import InvalidSetting, NoSuchActor, NotABody
 from lifecycle._util._validation import is_integer
+lazy from actors._mailbox._settings import Mailbox
+lazy from actors._model.per_key._handle import KeySettings, PerKey, start_keys
+lazy from actors._model.routing._pool import Pool
+lazy from actors._model.supervision._child import AnyChild, Child, check_arguments
+lazy from actors._model.supervision._handle import Supervision, check_actor_type
+lazy from actors._model.supervision._policy import RestartKind, Strategy, one_for_one
+lazy from actors._model.supervision._supervisor import Supervisor
 
 from ._actor import is_actor
 from ._body import body_of
@@ -22,22 +28,10 @@ from ._internals import cell_of
 from ._keywords import keyword_error
 from ._open_scopes import uncancelled_task
 from ._start import await_ready, start_cell
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Hashable, Iterable
-    from typing import Concatenate
-
-    from actors._mailbox._settings import Mailbox
-    from actors._model.per_key._handle import PerKey
-    from actors._model.routing._pool import Pool
-    from actors._model.supervision._child import AnyChild
-    from actors._model.supervision._handle import Supervision
-    from actors._model.supervision._policy import RestartKind, Strategy
-
-    from ._actor import Actor
-    from ._inbox import Inbox
-    from ._namespace import ChildNamespace
-    from ._ref import AnyRef, Ref
+lazy from ._actor import Actor
+lazy from ._inbox import Inbox
+lazy from ._namespace import ChildNamespace
+lazy from ._ref import AnyRef, Ref
 
 
 class Spawner:
@@ -151,10 +145,6 @@ class Spawner:
     async def _supervise(
         self, strategy: Strategy, children: tuple[AnyChild, ...], name: str | None, needs: Iterable[AnyRef], stem: str
     ) -> Supervision:
-        from actors._model.supervision._child import check_arguments
-        from actors._model.supervision._handle import Supervision
-        from actors._model.supervision._supervisor import Supervisor
-
         check_arguments(strategy, children)
         await trio.lowlevel.checkpoint_if_cancelled()
         cell = start_cell(
@@ -217,10 +207,6 @@ class Spawner:
         `Worker` actors has a path like `/Worker-pool-1`. See `spawn` and `Child` for the other arguments. Raises
         `InvalidSetting` unless `size` is a positive integer. This is a checkpoint.
         """
-        from actors._model.routing._pool import Pool
-        from actors._model.supervision._child import Child
-        from actors._model.supervision._policy import one_for_one
-
         if unknown:
             raise keyword_error("pool", body, unknown)
         if not is_integer(size, 1):
@@ -312,8 +298,6 @@ class Spawner:
 
         Raises `InvalidSetting`, `NotABody`, and the errors of `spawn` for the name. This is a checkpoint.
         """
-        from actors._model.per_key._handle import KeySettings, start_keys
-
         if unknown:
             raise keyword_error("per_key", body, unknown)
         settings = KeySettings(
@@ -337,8 +321,6 @@ class Spawner:
         `specimen` is the class or function it was spawned from, and determines the type of the ref. A named pool is
         found by that of its members. Raises `NoSuchActor`, or `ActorTypeMismatch` if the actor has a different type.
         """
-        from actors._model.supervision._handle import check_actor_type
-
         namespace = self._children()
         root = namespace.system.root if path.startswith("/") else namespace.registry
         cell = root.find(path)

@@ -7,11 +7,10 @@ From its registration to its start, an actor is protected from `KeyboardInterrup
 starts, so the system would wait for it forever.
 """
 
-from __future__ import annotations
-
 import logging
-from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import Iterable
+from contextvars import Context, copy_context
+from typing import Any, cast
 
 import trio
 from trio.lowlevel import disable_ki_protection, enable_ki_protection
@@ -21,6 +20,7 @@ from actors._model.stopping._needs import declare_needs
 from actors._model.telemetry._tracing import clear_trace_context
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
+lazy from actors._mailbox._settings import Mailbox
 
 from ._body import body_of, mailbox_of
 from ._cell import Cell
@@ -29,16 +29,9 @@ from ._deadlock import TrackedWait
 from ._links import links_of
 from ._ref import checked_cell_of
 from ._runner._task import start_task
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from contextvars import Context
-
-    from actors._mailbox._settings import Mailbox
-
-    from ._child_supervisor import ChildSupervisor
-    from ._namespace import ChildNamespace
-    from ._ref import AnyRef
+lazy from ._child_supervisor import ChildSupervisor
+lazy from ._namespace import ChildNamespace
+lazy from ._ref import AnyRef
 
 
 def start_cell(

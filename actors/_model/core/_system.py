@@ -1,11 +1,10 @@
 """`System`: the public interface of an actor system. Its state is in `SystemCore`."""
 
-from __future__ import annotations
-
 import random
 from collections import deque
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
-from typing import TYPE_CHECKING, final, overload
+from typing import final, overload
 
 import trio
 
@@ -13,20 +12,16 @@ from actors._errors import WouldDeadlock
 from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._logs import get_logger
+lazy from actors._model.telemetry._dump import TreeDump
+lazy from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport
 
 from ._current import current_cell
 from ._dead_letters import DeadLetters
 from ._namespace import ChildNamespace
 from ._spawner import Spawner
-
-if TYPE_CHECKING:
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
-
-    from actors._model.telemetry._dump import TreeDump
-    from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport
-
-    from ._system_core import SystemCore
-
+lazy from ._idle._wait import wait_idle
+lazy from ._inspection import dump_system
+lazy from ._system_core import SystemCore
 
 _log = get_logger("tenure.actors")
 
@@ -190,8 +185,6 @@ class System(Spawner):
             await system.wait_idle()
             assert seen == ["hello"]
         """
-        from ._idle._wait import wait_idle
-
         self._core.check_thread()
         self._core.advises_wait_idle_ = False
         await wait_idle(self._core)
@@ -218,6 +211,4 @@ class System(Spawner):
 
     def dump(self) -> TreeDump:
         """Return a snapshot of every actor's state, mailbox depth, current message and stack."""
-        from ._inspection import dump_system
-
         return dump_system(self._core)

@@ -1,13 +1,12 @@
 """`SystemCore`: the root of an actor tree. Each `Cell` refers to it, and applications see only its `System`."""
 
-from __future__ import annotations
-
 import logging
 import random
 from collections import deque
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Generator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Literal, final
+from typing import Any, Literal, final
 from weakref import WeakKeyDictionary
 
 import attrs
@@ -26,6 +25,9 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
 from lifecycle._util._text import counted
+lazy from actors._model.telemetry._tracing import Tracer
+lazy from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
+lazy from lifecycle._lanes._call import Call
 
 from ._blocking import owner_of_call
 from ._body import accepted_types
@@ -42,21 +44,11 @@ from ._slow_start import SlowStarts
 from ._system import System
 from ._system_resources import SystemResources
 from ._timers import Timers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from contextlib import AbstractContextManager
-
-    from actors._model.telemetry._tracing import Tracer
-    from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
-    from lifecycle._lanes._call import Call
-
-    from ._blocking import BlockingCall
-    from ._cell import Cell
-    from ._inspection import ActorStats
-    from ._message import Exit
-    from ._nesting import Nesting
-
+lazy from ._blocking import BlockingCall
+lazy from ._cell import Cell
+lazy from ._inspection import ActorStats
+lazy from ._message import Exit
+lazy from ._nesting import Nesting
 
 _log = get_logger("tenure.actors")
 

@@ -11,11 +11,10 @@ Each is held in a task of its own, for the reason given in `_resources`.
 Rejected: Holding them in an actor that stops last. The block ends after that actor, so it could not release a lock.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextvars import ContextVar
 from inspect import unwrap
-from typing import TYPE_CHECKING, Any, Final, Literal, final
+from typing import Any, Final, Literal, final
 
 import trio
 from trio.lowlevel import Task, current_task
@@ -28,12 +27,8 @@ from lifecycle._util._logs import get_logger
 
 from ._current import current_cell
 from ._holder import MAX_RESOURCES, Holder, check_manager
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._system import System
-    from ._system_core import SystemCore
+lazy from ._system import System
+lazy from ._system_core import SystemCore
 
 _HOLDER: Final[ContextVar[_SystemHolder | None]] = ContextVar("tenure_system_holder", default=None)
 

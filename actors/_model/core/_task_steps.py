@@ -11,26 +11,21 @@ If Trio lacks one of the names, `can_step` is false or `EmptyRounds.of_this_run`
 
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 import select
 import sys
+from collections.abc import Mapping
 from functools import cache
 from traceback import walk_stack
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import outcome
 from trio.lowlevel import enable_ki_protection
+lazy from trio.lowlevel import Task
 
 from lifecycle._util._frames import caller_frame
 from lifecycle._util._trio_internals import find_internal, unsupported_error
 
 from ._waits import RESUME
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from trio.lowlevel import Task
 
 MAX_CALLER_DEPTH: Final = 100
 """The most frames below a nested step. They count toward the recursion limit of its task."""

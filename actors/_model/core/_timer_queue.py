@@ -1,7 +1,5 @@
 """A sans-I/O timer heap and the arithmetic for periodic timers. All times are in seconds."""
 
-from __future__ import annotations
-
 import heapq
 import math
 import sys

@@ -1,30 +1,24 @@
 """Actor timers. One task serves all timers and ask timeouts of a system."""
 
-from __future__ import annotations
-
 import weakref
+from collections.abc import Callable
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Any, Literal, final
+from typing import Any, Literal, final
 
 import trio
 from trio.lowlevel import Abort, wait_task_rescheduled
 
 from actors._errors import ActorError, InvalidSetting
 from actors._model.mailbox._envelopes import TickMark, TimerEnvelope, timer_of
+lazy from actors._model.mailbox._blocked_sends import BlockedSend
 
 from ._message import is_control
 from ._recovery import task_failed
 from ._reply import AskTimeouts
 from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.mailbox._blocked_sends import BlockedSend
-
-    from ._cell import Cell
-    from ._timer_queue import TimerEntry
+lazy from ._cell import Cell
+lazy from ._timer_queue import TimerEntry
 
 MAX_TIMERS = 10_000
 """The maximum number of active timers per actor."""

@@ -1,21 +1,16 @@
 """Wrappers that call the tracer around asks and handlers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Self, final
+from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
+from typing import Any, Self, final
 
 from actors._model.telemetry._tracing import TracedMessage
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.telemetry._tracing import Tracer
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-    from contextlib import ExitStack
-
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.telemetry._tracing import Tracer
-
-    from ._cell import Cell
-    from ._inbox import Inbox
-    from ._reply import Ask
+lazy from ._cell import Cell
+lazy from ._inbox import Inbox
+lazy from ._reply import Ask
 
 
 async def ask_traced(tracer: Tracer, ask: Ask, answer: Coroutine[Any, Any, Any]) -> Any:

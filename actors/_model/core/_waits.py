@@ -1,17 +1,12 @@
 """Cheaper forms of Trio's wait and wake-up, for the paths that every message takes. They use only its public API."""
 
-from __future__ import annotations
-
 import types
-from typing import TYPE_CHECKING, Any, Final, final
+from collections.abc import AsyncGenerator, Callable, Generator
+from typing import Any, Final, final
 
 from outcome import Outcome
 from trio.lowlevel import wait_task_rescheduled
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Generator
-
-    from trio.lowlevel import Abort
+lazy from trio.lowlevel import Abort
 
 
 @final

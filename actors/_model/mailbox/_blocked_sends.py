@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, final
+from collections.abc import Callable
+from typing import final
 
 import attrs
 import trio
@@ -10,15 +11,11 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._model.core._deadlock import TrackedWait
 from actors._model.core._waits import RESUME
+lazy from actors._model.core._deadlock import Edge
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._deadlock import Edge
-
-    from ._envelopes import MessageEnvelope
-    from ._queue import MessageQueue
-    from ._wakeups import DelayedWakeups
+lazy from ._envelopes import MessageEnvelope
+lazy from ._queue import MessageQueue
+lazy from ._wakeups import DelayedWakeups
 
 
 @final

@@ -5,9 +5,8 @@ travels in its envelope. When processing ends, a handler wrapper (class actors) 
 it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, ClassVar, assert_never, final
+from collections.abc import Callable
+from typing import Any, ClassVar, assert_never, final
 
 import trio
 
@@ -15,22 +14,17 @@ from actors._errors import MailboxFull
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
+lazy from actors._mailbox._settings import Mailbox, NamedPolicy
+lazy from actors._model.core._cell import Cell
+lazy from lifecycle import Budget, BudgetRefusal
 
 from ._envelopes import BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
 from ._overflow import displace, displace_oldest
 from ._queue import MessageQueue
 from ._traced import TracingMixin
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._mailbox._settings import Mailbox, NamedPolicy
-    from actors._model.core._cell import Cell
-    from lifecycle import Budget, BudgetRefusal
-
-    from ._blocked_sends import BlockedSend
-    from ._envelopes import MessageEnvelope
-    from ._overflow import ArrivalTimes, CoalescingKeys
+lazy from ._blocked_sends import BlockedSend
+lazy from ._envelopes import MessageEnvelope
+lazy from ._overflow import ArrivalTimes, CoalescingKeys
 
 
 class BudgetedMessageQueue(MessageQueue):

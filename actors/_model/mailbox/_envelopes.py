@@ -3,17 +3,14 @@
 An ordinary envelope is a plain tuple, which is cheap to create and to unpack. Its subclasses add what a few need.
 """
 
-from __future__ import annotations
+from typing import Any, Literal, TypeAlias, final
 
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, final
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._reply import Ask
+lazy from actors._model.telemetry._tracing import TracedMessage
+lazy from lifecycle import Permit
 
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._reply import Ask
-    from actors._model.telemetry._tracing import TracedMessage
-    from lifecycle import Permit
-
-MessageEnvelope: TypeAlias = "tuple[object, Cell | None, Ask | None]"
+type MessageEnvelope = tuple[object, Cell | None, Ask | None]
 """A tuple of the message, the sending actor and the reply slot."""
 
 NO_ITEM: MessageEnvelope = (None, None, None)

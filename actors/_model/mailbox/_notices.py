@@ -14,19 +14,15 @@ Rejected: Appending the notice to the data queue, as Akka does. It would wait fo
 and every overflow policy would need an exception for it.
 """
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
+from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, cast, final
+from typing import cast, final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+lazy from actors._model.core._cell import Cell
 
-    from actors._model.core._cell import Cell
-
-    from ._envelopes import MessageEnvelope, SystemEnvelope
-    from ._queue import MessageQueue
+lazy from ._envelopes import MessageEnvelope, SystemEnvelope
+lazy from ._queue import MessageQueue
 
 
 @final

@@ -4,23 +4,16 @@ The next instance sends its work again, so it would count those results twice. A
 nobody would repeat it: input that a child reads by itself, and the results of other actors' messages.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from trio.lowlevel import Task
 
 from actors._model.core._current import SERVICE_OWNER
 from actors._model.core._deferred import sender_of
 from actors._model.stopping._origin import origin_of
 from actors._model.stopping._work import is_internal
+lazy from actors._model.core._cell import Cell
 
 from ._envelopes import INLINE, needs_processing
-
-if TYPE_CHECKING:
-    from trio.lowlevel import Task
-
-    from actors._model.core._cell import Cell
-
-    from ._envelopes import MessageEnvelope
+lazy from ._envelopes import MessageEnvelope
 
 
 def is_old_result(parent: Cell, item: MessageEnvelope, task: Task | None = None) -> bool:

@@ -4,25 +4,19 @@ The first two keep data about each queued message, in an object that the queue c
 the limit, because a mailbox with a budget has more than one.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, final
+from collections.abc import Hashable
+from typing import final
 
 import trio
 
 from actors._errors import MessageDropped
+lazy from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
+lazy from actors._model.core._message import DeadReason
 
 from ._envelopes import timer_of, uncharge
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
-
-    from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
-    from actors._model.core._message import DeadReason
-
-    from ._envelopes import MessageEnvelope
-    from ._queue import MessageQueue
+lazy from ._envelopes import MessageEnvelope
+lazy from ._queue import MessageQueue
 
 
 @final

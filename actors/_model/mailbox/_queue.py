@@ -34,11 +34,10 @@ Rejected:
 - One queue for both kinds of message. A termination notice would wait behind the backlog.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Callable
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, assert_never, cast
+from typing import Any, ClassVar, assert_never, cast
 
 import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
@@ -49,24 +48,19 @@ from actors._model.core._deadlock import must_await
 from actors._model.core._namespace import children_of
 from actors._model.core._open_scopes import is_cancelled
 from actors._model.stopping._origin import origin_of
+lazy from actors._mailbox._settings import Mailbox, NamedPolicy
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._loop import TimeSlice
+lazy from actors._model.core._message import ControlTypes, DeadReason
+lazy from actors._model.core._reply import Ask
 
 from ._blocked_sends import BlockedSend, send_when_space
 from ._envelopes import DORMANT, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, timer_of, uncharge
 from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._mailbox._settings import Mailbox, NamedPolicy
-    from actors._model.core._cell import Cell
-    from actors._model.core._loop import TimeSlice
-    from actors._model.core._message import ControlTypes, DeadReason
-    from actors._model.core._reply import Ask
-
-    from ._envelopes import MessageEnvelope
-    from ._wakeups import BulkSenders, DelayedWakeups
+lazy from ._envelopes import MessageEnvelope
+lazy from ._wakeups import BulkSenders, DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}
 """The inline handler table of an actor that is closed, crashed or outside its loop. Compared by identity."""

@@ -3,8 +3,6 @@
 `fast_path_limit` stays 0, so every message goes through `offer` and the fast path needs no tracing check.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar, final
 
 from actors._model.telemetry._tracing import TracedMessage

@@ -28,17 +28,15 @@ Rejected:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Callable
+from typing import Final, NamedTuple, final
 
 import trio
 from trio.lowlevel import Task, add_instrument, current_task, remove_instrument, reschedule
 
 from actors._model.core._waits import RESUME
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._queue import MessageQueue
+lazy from ._queue import MessageQueue
 
 MIN_STREAK: Final = 3
 

@@ -5,18 +5,12 @@ Invariant: Passing on ends. A message is passed on a second time only by an acto
 Rejected: Passing on each message once in any case. Of two checkouts in one queue, the second would lose what follows.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from actors._model.core._deferred import sender_of
 from actors._model.mailbox._envelopes import mark_of, marked, needs_processing, uncharge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 
 def is_for_key(cell: Cell, item: MessageEnvelope) -> bool:

@@ -1,28 +1,22 @@
 """`PerKey`, the public interface."""
 
-from __future__ import annotations
-
+from collections.abc import Hashable
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import trio
 
 from actors._errors import ActorStopped
 from actors._model.core._start import start_cell
 from lifecycle._util._durations import to_seconds
+lazy from actors._model.core._message import Asked
+lazy from actors._model.core._namespace import ChildNamespace
+lazy from actors._model.core._ref import AnyRef, Ref
 
 from ._parent import Keys
 from ._settings import KeySettings
 from ._table import KeyTable
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
-
-    from actors._model.core._message import Asked
-    from actors._model.core._namespace import ChildNamespace
-    from actors._model.core._ref import AnyRef, Ref
-
 
 # `System.per_key` imports only this module, which a server loads before it can run out of file descriptors.
 __all__ = ["KeySettings", "PerKey", "start_keys"]

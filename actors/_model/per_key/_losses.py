@@ -4,19 +4,15 @@ A batch must fail for any loss. But a service may have run for months, and its e
 as it does for a schedule that has recovered. The losses belong to the system, because the keys can stop before it does.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from actors._model.core._recovery import MAX_LOSS_KINDS, recovery_of
 from lifecycle._util._text import counted
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
 
 _LOSSES: Final[WeakKeyDictionary[SystemCore, Counter[tuple[str, str, str]]]] = WeakKeyDictionary()
 """For each system, the number of lost items by the path of the keys, a noun in the singular, and a detail."""

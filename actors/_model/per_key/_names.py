@@ -1,20 +1,15 @@
 """Name the actor of a key after its label."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Callable
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from urllib.parse import quote
 
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._tracebacks import application_line
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
+lazy from actors._model.core._cell import Cell
 
 MAX_STEM: Final = 60
 MAX_LABEL: Final = 100

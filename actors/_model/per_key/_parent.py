@@ -1,7 +1,5 @@
 """The actor above the keys, which stands for them in a shutdown."""
 
-from __future__ import annotations
-
 from typing import ClassVar, Never, final
 
 from actors._model.core._actor import Actor

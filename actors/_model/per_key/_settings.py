@@ -1,9 +1,9 @@
 """The checked arguments of `per_key`."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
+lazy from datetime import timedelta
 
 import attrs
 
@@ -16,13 +16,8 @@ from actors._supervision._backoff import Backoff
 from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import timedelta
-
-    from actors._mailbox._settings import Mailbox
-    from actors._model.supervision._policy import Strategy
+lazy from actors._mailbox._settings import Mailbox
+lazy from actors._model.supervision._policy import Strategy
 
 _DEFAULT_STRATEGY: Final = one_for_one(5, within=60, backoff=Backoff(0.1, max=5))
 _DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=1_000_000)

@@ -7,9 +7,10 @@ made at once, in the child's own task.
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import attrs
 import trio
@@ -23,22 +24,17 @@ from actors._model.supervision._drain import plan_restart_in_drain
 from actors._model.supervision._policy import GiveUp, Restart, Resume, SupervisionPolicy
 from lifecycle import TaskHandle
 from lifecycle._util._text import counted
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._cell_state import SupervisorDecision
+lazy from actors._model.core._context import ActorContext
+lazy from actors._model.core._message import Exit
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.core._timer_queue import TimerEntry
+lazy from actors._model.supervision._policy import Decision, RestartKind, Strategy
 
 from ._backlog import pass_on_backlog
 from ._losses import postpone_losses
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._cell_state import SupervisorDecision
-    from actors._model.core._context import ActorContext
-    from actors._model.core._message import Exit
-    from actors._model.core._ref import Ref
-    from actors._model.core._timer_queue import TimerEntry
-    from actors._model.supervision._policy import Decision, RestartKind, Strategy
-
-    from ._table import KeyTable
+lazy from ._table import KeyTable
 
 
 @final

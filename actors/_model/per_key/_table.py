@@ -1,9 +1,8 @@
 """Find or start the actor of a key."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextvars import copy_context
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 from trio.lowlevel import enable_ki_protection
 
@@ -13,21 +12,16 @@ from actors._model.core._internals import cell_of, queue_of
 from actors._model.core._namespace import children_of
 from actors._model.core._runner._task import start_task
 from actors._model.core._start import new_cell, start_child_now
+lazy from actors._errors import ActorStopped
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._backlog import is_for_key
 from ._names import LabeledNames
 from ._supervisor import KeySupervisor
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._errors import ActorStopped
-    from actors._model.core._cell import Cell
-    from actors._model.core._ref import Ref
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.mailbox._queue import MessageQueue
-
-    from ._settings import KeySettings
+lazy from ._settings import KeySettings
 
 
 @final

@@ -8,13 +8,12 @@ slots then stay taken, because an item that took its place would spend its own t
 Rejected: An async generator of results. It would yield inside its nursery.
 """
 
-from __future__ import annotations
-
 import inspect
 import reprlib
+from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from types import CoroutineType
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import trio
 
@@ -26,17 +25,11 @@ from actors._model.stopping._refusals import has_only_refusals
 from lifecycle._util._callables import name_of
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._text import counted, describe_error, printable, try_format
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
 
 from ._load_index import observe
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
-
-    from ._group import Group
-
+lazy from ._group import Group
 
 MAX_ITEM_TEXT: Final = 200
 

@@ -1,20 +1,16 @@
 """Report the messages that a group or topic cannot deliver, because a shutdown has stopped their recipients first."""
 
-from __future__ import annotations
-
 import weakref
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 from actors._model.core._current import current_cell
 from actors._model.core._deferred import sender_of
 from actors._model.core._internals import cell_of
 from actors._model.stopping._losses import has_stopped_too_early, note_dropped
 from actors._model.stopping._origin import origin_of
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._ref import Ref
-    from actors._model.core._system_core import SystemCore
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.core._system_core import SystemCore
 
 
 @final

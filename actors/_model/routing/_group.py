@@ -8,8 +8,6 @@ A `Route` is a sans-I/O algorithm that picks a member. `Router` adds availabilit
 # Routing reads the mailboxes of the members for each message; see `_internals`.
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from math import inf
@@ -17,6 +15,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, TypeAlias, TypeVar, final
 
 import trio
+lazy from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
 
 from actors._errors import ActorCrashed, AskCycle, InvalidRoute, NoMembers
 from actors._model.core._current import current_cell
@@ -27,16 +26,14 @@ from actors._model.core._ref import checked_cell_of
 from actors._model.core._reply import check_timeout, raise_timeout
 from actors._model.mailbox._envelopes import marked
 from lifecycle._util._callables import check_synchronous
+lazy from actors._model.core._deadlock import Edge
+lazy from actors._model.core._message import Asked
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._departures import Departures
 from ._load_index import LoadIndex
-
-if TYPE_CHECKING:
-    from actors._model.core._deadlock import Edge
-    from actors._model.core._message import Asked
-    from actors._model.core._ref import Ref
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.mailbox._queue import MessageQueue
 
 T = TypeVar("T")
 M_contra = TypeVar("M_contra", contravariant=True)
@@ -457,8 +454,6 @@ class HashBy(Generic[M_contra, T]):
         return members[index]
 
     def _hash_members(self, members: tuple[T, ...]) -> None:
-        from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
-
         identities = [_as_bytes("The member identity", self._identity(member)) for member in members]
         self._digests = [xxh3_64_digest(identity) for identity in identities]
         self._members = members

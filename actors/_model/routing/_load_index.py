@@ -16,17 +16,13 @@ Rejected:
 - Comparing two random members. That is nearly as even, but a message could wait although another member is idle.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from actors._model.core._cell import Cell
 from actors._model.core._internals import cell_of
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import LoadObserver
-    from actors._model.core._ref import Ref
+lazy from actors._model.core._cell import LoadObserver
+lazy from actors._model.core._ref import Ref
 
 SCANS_BEFORE_BUILD: Final = 8
 """A build costs about as much as two scans, which would be wasted on a group whose members keep changing."""

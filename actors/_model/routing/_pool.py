@@ -9,13 +9,12 @@ Rejected: A router actor, as in Akka. Each message would cross two mailboxes, an
 # Routing reads the mailboxes of the members for each message; see `_internals`.
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property
 from itertools import chain
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 from actors._errors import CATCH_STOPPED, ActorStopped, InvalidRoute, NoMembers
 from actors._mailbox._settings import Mailbox
@@ -25,19 +24,14 @@ from actors._model.core._ref import Ref
 from actors._model.mailbox._queue import MessageQueue
 from lifecycle._util._callables import is_async, name_of
 from lifecycle._util._text import describe_error
+lazy from actors._model.core._message import Asked, Exit
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.supervision._handle import Supervision
+lazy from lifecycle import StopMode
 
 from ._batch import Batch
 from ._group import Group
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
-
-    from actors._model.core._message import Asked, Exit
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.supervision._handle import Supervision
-    from lifecycle import StopMode
-
-    from ._group import Router
+lazy from ._group import Router
 
 
 @final

@@ -1,8 +1,6 @@
 """Typed publish/subscribe."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import attrs
 
@@ -12,14 +10,12 @@ from actors._model.core._links import links_of
 from actors._model.core._message import Lagged
 from actors._model.core._ref import checked_cell_of
 from actors._model.mailbox._envelopes import marked
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._departures import Departures
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._ref import Ref
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from actors._model.mailbox._queue import MessageQueue
 
 
 @attrs.define(eq=False)

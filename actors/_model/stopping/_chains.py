@@ -1,15 +1,10 @@
 """Recognize a loop of messages, which would keep a shutdown from ever finishing its work. Sans-I/O."""
 
-from __future__ import annotations
-
+from collections.abc import Hashable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
-
 
 MIN_REPEATS: Final = 3
 """Fewer repetitions are a retry, which may have waited behind a long backlog."""

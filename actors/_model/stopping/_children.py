@@ -4,27 +4,21 @@ Independent children stop together, and then the others in reverse start order. 
 so it leaves children to this module only below an actor that stops early, or below a part of Tenure.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
 from actors._model.core._recovery import drain_failed
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.supervision._child import AnyChild
+lazy from lifecycle import StopMode
 
 from ._progress import ProgressMonitor, policy_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.supervision._child import AnyChild
-    from lifecycle import StopMode
-
-    from ._policy import StopPolicy
+lazy from ._policy import StopPolicy
 
 
 @final

@@ -1,22 +1,16 @@
 """Keep infrastructure actors, such as lease renewal and network links, running while other actors stop."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 import trio
 
 from actors._model.core._cell import Cell
 from actors._model.core._current import current_cell
 from lifecycle._util._exceptions import split_cancelled
+lazy from actors._model.core._system_core import SystemCore
 
 from ._ranks import StopRank
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from actors._model.core._system_core import SystemCore
 
 SHUTDOWN_POLL_INTERVAL = 0.02
 """Seconds between checks of whether a resource is still in use."""

@@ -20,15 +20,21 @@ Rejected:
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from math import inf
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 import attrs
 import trio
+lazy from trio.lowlevel import Task
 
 from actors._model.core._current import CANCELLABLE_TASK, SERVICE_OWNER
 from actors._model.core._deadlock import must_await
 from actors._model.mailbox._envelopes import needs_processing, timer_of
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from lifecycle import TaskHandle
 
 from ._chains import Chain
 from ._losses import note_loop_ended
@@ -46,16 +52,6 @@ from ._work import (
     stops_own_children,
     takes_jobs,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
-
-    from trio.lowlevel import Task
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from lifecycle import TaskHandle
 
 MIN_CHAINS_KEPT: Final = 16
 

@@ -8,10 +8,8 @@ Each gets a note in the report and makes it unhealthy, whoever has sent it. Thes
 - An actor's message to itself that only repeats the one that it is handling, and so carries no data.
 """
 
-from __future__ import annotations
-
 from enum import Enum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -19,13 +17,11 @@ from actors._errors import ActorStopped, NoMembers
 from actors._model.core._recovery import recovery_of
 from lifecycle._util._exceptions import leaves
 from lifecycle._util._text import counted, describe_error
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._work import runs_turns
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
-    from actors._model.mailbox._envelopes import MessageEnvelope
 
 FROM_OUTSIDE: Final = "stop sending when system.stopping is set, or use send, which raises ActorStopped"
 OUT_OF_TIME: Final = "the work did not end in time, so shrink the backlog or raise shutdown_within"

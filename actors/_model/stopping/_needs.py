@@ -9,24 +9,19 @@ delegates and handles their messages until they have terminated.
 Rejected: Collecting from every child. A parent that answers each result with more work would crash or never stop.
 """
 
-from __future__ import annotations
-
 import logging
 import weakref
+from collections.abc import Collection
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from actors._errors import ActorStopped, InvalidSetting
 from actors._model.core._cell_state import STOP_SEVERITY
+lazy from actors._model.core._cell import Cell
+lazy from lifecycle import StopMode
 
 from ._progress import policy_of
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from actors._model.core._cell import Cell
-    from lifecycle import StopMode
 
 
 @final

@@ -12,19 +12,15 @@ Invariants:
 Rejected: One step at a time. Four unrelated hooks of 5 s would miss a `docker stop`, and 1,000 of 0.1 s the deadline.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import defaultdict
+from collections.abc import Callable, Iterable
 from enum import IntEnum, auto
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from ._policy import StopPolicy
+lazy from ._policy import StopPolicy
 
 
 class Tie(IntEnum):

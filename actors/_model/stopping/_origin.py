@@ -1,18 +1,13 @@
 """Classify the code that sends a message, because a shutdown waits for handlers and hooks, but not for tasks."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import Literal, TypeAlias
 
 from trio.lowlevel import current_task, in_trio_task
+lazy from trio.lowlevel import Task
 
 from actors._model.core._deadlock import must_await
-
-if TYPE_CHECKING:
-    from trio.lowlevel import Task
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
 
 Origin: TypeAlias = Literal[
     "handler",  # Also a job or a scheduled run.

@@ -6,10 +6,8 @@
   their own stop code come earlier. The same holds for a parent that is about to finish its backlog.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import final
 
 from actors._model.core._cell import Cell
 from actors._model.core._internals import cell_of
@@ -17,11 +15,9 @@ from actors._model.core._internals import cell_of
 from ._order import Step, Tie
 from ._references import Indirect, references_of
 from ._work import is_infrastructure, is_internal, own_timeout, stops_own_children
+lazy from ._references import Handle, References
 
-if TYPE_CHECKING:
-    from ._references import Handle, References
-
-CellStep: TypeAlias = "Step[Cell]"
+type CellStep = Step[Cell]
 
 
 @final

@@ -9,15 +9,11 @@ Rejected:
 - Counting handled messages as progress. An actor that retries one message forever would never be stopped.
 """
 
-from __future__ import annotations
-
+from collections.abc import Hashable
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
 
 DEFAULT_TIMEOUT: Final = 5.0
 """Seconds that a supervisor waits for a child if there is no shutdown deadline and no `Child.shutdown`."""

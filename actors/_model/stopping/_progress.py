@@ -4,20 +4,15 @@ Progress is polled, so that the message loop needs no bookkeeping, and a stop th
 nothing.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Hashable, Iterable
+from typing import Final, final
 
 from actors._model.mailbox._envelopes import needs_processing
 from lifecycle._util._acquisitions import acquiring_since
+lazy from actors._model.core._cell import Cell
 
 from ._policy import Progress, StopPolicy
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable
-
-    from actors._model.core._cell import Cell
 
 MAX_SCANNED: Final = 16
 """The longest mailbox in which a poll tells messages from timer ticks, which come and go in an idle actor."""

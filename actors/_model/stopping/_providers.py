@@ -7,15 +7,13 @@ when it gives them new work, because their work would then never end. If a perio
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple, final
+
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
 
 from ._work import has_work
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
 
 MIN_CHECK_INTERVAL: Final = 0.05
 SECONDS_PER_BUSY_ACTOR: Final = 1e-5

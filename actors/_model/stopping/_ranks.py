@@ -1,7 +1,5 @@
 """The order in which a shutdown stops the actors that serve other actors."""
 
-from __future__ import annotations
-
 from enum import IntEnum, auto
 
 

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from gc import get_referents
 from itertools import islice
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from actors._model.core._internals import cell_of
 from actors._model.core._ref import Ref
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors._model.core._cell import Cell
+lazy from actors._model.core._cell import Cell
 
 MAX_SEARCHED: Final = 32
 """The items of a collection that are searched. It may hold millions of rows, and many actors may share it."""
@@ -30,7 +27,7 @@ class Indirect(NamedTuple):
     target: Cell | Handle
 
 
-References: TypeAlias = "frozenset[Cell | Handle | Indirect]"
+type References = frozenset[Cell | Handle | Indirect]
 
 
 def references_of(cell: Cell, of_code: dict[int, References]) -> References:

@@ -1,7 +1,5 @@
 """Recognize the errors that a shutdown causes, which are no failures of the work that meets them."""
 
-from __future__ import annotations
-
 import inspect
 
 import lifecycle

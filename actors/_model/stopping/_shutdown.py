@@ -13,30 +13,25 @@ Rejected: Stopping an idle actor early because no busy one seems to use it. A re
 `System.find`, so a slow handler would lose its result with time to spare.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 import trio
 
 from actors._model.core._current import CURRENT
 from actors._model.mailbox._envelopes import timer_of
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._system_core import SystemCore
 
 from ._intake import Intake
 from ._order import StopOrder
 from ._plan import Plan
 from ._progress import limit_start
 from ._work import has_work, is_blocked, is_internal, own_timeout, runs_turns, takes_jobs
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._system_core import SystemCore
-
-    from ._plan import CellStep
+lazy from ._plan import CellStep
 
 POLL_INTERVAL: Final = 0.05
 """Seconds between checks of an actor whose work can end without a call of `note_change`."""

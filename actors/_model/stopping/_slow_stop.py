@@ -1,18 +1,14 @@
 """Log what a call of `Ref.stop`, `drain` or `kill` is waiting for."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Generator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+
+lazy from actors._model.core._cell import Cell
 
 from ._policy import DEFAULT_TIMEOUT
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors._model.core._cell import Cell
 
 _is_internal_stop: Final = ContextVar("tenure_internal_stop", default=False)
 

@@ -4,8 +4,6 @@ Such a task works in rounds: it waits for input, and then makes requests. Right 
 the rest of a batch. Halfway through its usual pause, it is most likely waiting for input again.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import final
 

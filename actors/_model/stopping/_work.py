@@ -1,22 +1,16 @@
 """What a shutdown waits for, and which actors it leaves to their own rules."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from trio.lowlevel import current_task
 
 from actors._model.core._current import SERVICE_OWNER
 from actors._model.mailbox._envelopes import needs_processing
+lazy from actors._model.core._cell import Cell
 
 from ._origin import running_jobs
 from ._ranks import StopRank
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors._model.core._cell import Cell
 
 # -- kinds of actors
 

@@ -1,10 +1,9 @@
 """Child specifications for supervisors."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
+from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Generic, Never, TypeAlias, TypeVar, final, overload
+from typing import Generic, Never, TypeAlias, TypeVar, final, overload
 
 from actors._errors import InvalidSetting, NotABody
 from actors._model.core._actor import is_actor
@@ -13,17 +12,12 @@ from actors._model.core._namespace import check_name
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
+lazy from actors._mailbox._settings import Mailbox
+lazy from actors._model.core._actor import Actor
+lazy from actors._model.core._inbox import Inbox
 
 from ._policy import Strategy, keep_restarting, one_for_all, one_for_one, rest_for_one
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._mailbox._settings import Mailbox
-    from actors._model.core._actor import Actor
-    from actors._model.core._inbox import Inbox
-
-    from ._policy import RestartKind
+lazy from ._policy import RestartKind
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

@@ -1,19 +1,13 @@
 """Time the restart of a child that has crashed while it drains."""
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING
 
 import trio
 
 from actors._model.core._recovery import recovery_of
+lazy from actors._model.core._cell import Cell
 
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-
-    from ._policy import Restart, Strategy
-
+lazy from ._policy import Restart, Strategy
 
 MAX_PACE = 1.0
 """The most seconds between the attempts of a child whose server is down, so that it can use the time that is left."""

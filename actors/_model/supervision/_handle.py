@@ -1,8 +1,7 @@
 """The application's handle to a running supervisor."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, final
+from collections.abc import Awaitable, Callable
+from typing import Any, Concatenate, final
 
 import trio
 
@@ -13,19 +12,13 @@ from actors._model.core._namespace import children_of
 from actors._model.core._ref import checked_cell_of
 from actors._model.stopping._ranks import StopRank
 from lifecycle._util._callables import name_of
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._inbox import Inbox
+lazy from actors._model.core._message import Exit
+lazy from actors._model.core._ref import AnyRef, Ref
 
 from ._supervisor import Supervisor
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from typing import Concatenate
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._inbox import Inbox
-    from actors._model.core._message import Exit
-    from actors._model.core._ref import AnyRef, Ref
-
-    from ._child import AnyChild, Child
+lazy from ._child import AnyChild, Child
 
 LATE_START = (
     "The system is shutting down, so it starts no more children. If a signal may end this program during its startup,"

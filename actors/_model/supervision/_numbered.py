@@ -1,17 +1,11 @@
 """Start the supervisor of a component that a program can open more than once."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from actors._errors import NameTaken
+lazy from actors._model.core._system import System
 
-if TYPE_CHECKING:
-    from actors._model.core._system import System
-
-    from ._child import AnyChild
-    from ._handle import Supervision
-    from ._policy import Strategy
+lazy from ._child import AnyChild
+lazy from ._handle import Supervision
+lazy from ._policy import Strategy
 
 
 async def supervise_numbered(system: System, strategy: Strategy, *children: AnyChild, name: str) -> Supervision:

@@ -3,15 +3,14 @@
 `Supervisor` executes the decisions. Times are passed in as seconds on a monotonic clock.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections import deque
 from collections.abc import Mapping
 from datetime import timedelta
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, cast, final, get_args
+from typing import Final, Literal, TypeAlias, cast, final, get_args
+lazy import random
 
 import attrs
 
@@ -19,9 +18,6 @@ from actors._errors import ChildEnded, InvalidIntensity, InvalidSetting
 from actors._supervision._backoff import Backoff, OutageBackoff
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-if TYPE_CHECKING:
-    import random
 
 Directive: TypeAlias = Literal["restart", "stop", "escalate", "resume"]
 RestartKind: TypeAlias = Literal["permanent", "transient", "temporary"]

@@ -35,9 +35,10 @@ from __future__ import annotations
 import logging
 import weakref
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from math import inf
-from typing import TYPE_CHECKING, Any, ClassVar, final
+from typing import Any, ClassVar, final
 
 import attrs
 import trio
@@ -65,23 +66,18 @@ from actors._model.core._start import await_ready, new_cell, start_child_now
 from actors._model.mailbox._envelopes import needs_processing
 from actors._model.stopping._children import ChildShutdown, log_timeout
 from actors._model.stopping._ranks import StopRank
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._cell_state import SupervisorDecision
+lazy from actors._model.core._message import Exit
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.core._timer_queue import TimerEntry
+lazy from lifecycle import StopMode, TaskHandle
 
 from ._child import check_arguments, match_children
 from ._drain import plan_restart_in_drain
 from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._cell_state import SupervisorDecision
-    from actors._model.core._message import Exit
-    from actors._model.core._ref import Ref
-    from actors._model.core._timer_queue import TimerEntry
-    from lifecycle import StopMode, TaskHandle
-
-    from ._child import AnyChild
-    from ._policy import Decision, Directive, RestartKind, Strategy
+lazy from ._child import AnyChild
+lazy from ._policy import Decision, Directive, RestartKind, Strategy
 
 EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""

@@ -1,16 +1,11 @@
 """Diagnostic snapshots of the actor tree, and their text format. `core._inspection` takes them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Iterator
+from typing import final
 
 import attrs
 
 from lifecycle._util._text import printable
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
 
 MAX_INDENT = 32
 """The maximum number of indentation levels in the text output."""

@@ -1,11 +1,10 @@
 """Prometheus metrics for actors. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Iterator
 from datetime import timedelta
 from math import inf
-from typing import TYPE_CHECKING, Final, final, get_args
+from typing import Final, final, get_args
 
 from actors._errors import InvalidSetting
 from actors._model.core._inspection import ActorStats
@@ -15,12 +14,8 @@ from lifecycle._metrics._collector import Collector
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._durations import to_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from actors._model.core._system import System
-    from lifecycle._metrics._collector import Sample
+lazy from actors._model.core._system import System
+lazy from lifecycle._metrics._collector import Sample
 
 EVENTS: Final = ("handled", "abandoned", "dead")
 """Message outcomes: the values of the `event` label, which are also fields of `ClassCounts`."""

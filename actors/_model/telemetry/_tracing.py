@@ -1,17 +1,13 @@
 """The `Tracer` interface for optional request tracing."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import Awaitable
+from contextlib import AbstractContextManager
+from typing import Any, Protocol
 
 import attrs
 
 from lifecycle._util._contents import class_only
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-    from contextlib import AbstractContextManager
 
 
 @attrs.define(eq=False)

@@ -7,11 +7,11 @@ is the caller's estimate of the store's time. Each poll corrects the estimate. I
 expires on its host while the caller still waits, and the caller stores it again.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
+lazy from datetime import timedelta
 
 import attrs
 import msgspec
@@ -42,20 +42,14 @@ from actors.entities._for_app import (
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
 from lifecycle._util._environment import wall_time
+lazy from actors._jobs.client._base import Caller, Client, Command
+lazy from actors._jobs.client._route import Route
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._control import JobDetails, QueueOverview
+lazy from actors._jobs.table._values import WorkerRecord
+lazy from actors.entities import EntitySettings
 
 from ._request_jobs import EXPIRED, TIMED_OUT, request_headers, request_job
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from datetime import timedelta
-
-    from actors._jobs.client._base import Caller, Client, Command
-    from actors._jobs.client._route import Route
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._control import JobDetails, QueueOverview
-    from actors._jobs.table._values import WorkerRecord
-    from actors.entities import EntitySettings
-
 
 MAX_REPEATS: Final = 4
 """The maximum number of resubmissions: three for the owners that a fatal request can stop, and one for clock skew."""

@@ -10,24 +10,19 @@ Rejected:
 - A new field of `StoredRequest`. A host declines a job with a field that it does not know.
 """
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import contextmanager
 from hashlib import sha256
 from math import ceil, inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 import trio
 
 from leases import LeasesError
 from lifecycle._util._environment import id_random
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
-
-    from actors._store_context import StoreContext
-    from actors.entities._for_app import StoredRequest
+lazy from actors._store_context import StoreContext
+lazy from actors.entities._for_app import StoredRequest
 
 # Both in seconds.
 WRITE_TIME: Final = 2.0

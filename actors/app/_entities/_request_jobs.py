@@ -9,11 +9,10 @@ header with the length of that wait. A time would depend on the caller's clock, 
 field of `StoredRequest`.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import trio
@@ -28,14 +27,10 @@ from actors.entities._for_app import Response, StoredRequest, error_response, pa
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError
 from lifecycle._util._struct import Struct
+lazy from actors._jobs.client._route import RunningApp
+lazy from actors._store_context import StoreContext
 
 from ._request_blame import BlameRecords
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._jobs.client._route import RunningApp
-    from actors._store_context import StoreContext
 
 CONCURRENCY: Final = 1000
 """High, because a request that waits for a busy key must not delay those of other keys."""

@@ -1,20 +1,15 @@
 """List the entities of an app. Each page takes the route again, because the app may start or stop meanwhile."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 from actors._errors import InvalidSetting
 from actors.entities._for_app import AsyncListing, BlockingListing
 from lifecycle._util._callables import name_of
+lazy from actors._jobs.client._base import Client
+lazy from actors._jobs.client._route import Route
+lazy from actors.entities._for_app import EntityType, KeyRange, Row
 
 from ._on_demand_ref import describe
-
-if TYPE_CHECKING:
-    from actors._jobs.client._base import Client
-    from actors._jobs.client._route import Route
-    from actors.entities._for_app import EntityType, KeyRange, Row
 
 
 def list_states(route: Route, cls: type[object], prefix: str) -> AsyncListing:

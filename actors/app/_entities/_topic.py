@@ -1,12 +1,12 @@
 """`AppTopic`, and the iterator of one subscriber."""
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
+lazy import asyncio
 
 import msgspec
 import trio
@@ -15,14 +15,9 @@ from actors._errors import InvalidSetting
 from actors._jobs.registry._definition import check_name
 from actors.entities._for_app import MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
 from transport.wire._values import ValueCodec, check_size
+lazy from actors._jobs.client._route import Route
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable
-
-    from actors._jobs.client._route import Route
-
-    from ._topic_feed import TopicFeed
-
+lazy from ._topic_feed import TopicFeed
 
 MAX_MESSAGE_BYTES: Final = 65_536
 
@@ -185,8 +180,6 @@ class Subscriber:
             event = trio.Event()
             self._waiter = get_ident(), trio.lowlevel.current_trio_token().run_sync_soon, event.set
         else:
-            import asyncio
-
             event = asyncio.Event()
             self._waiter = get_ident(), asyncio.get_running_loop().call_soon_threadsafe, event.set
         try:

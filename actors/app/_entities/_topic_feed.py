@@ -10,9 +10,8 @@ outbox, and then the store's revision. A message that committed before the group
 written by the second, so the group skips exactly those. The watch ends with the first batch that finds no subscriber.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple, Never, final
+from collections.abc import Sequence
+from typing import Final, NamedTuple, Never, final
 
 import trio
 
@@ -22,17 +21,12 @@ from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
 from leases import Changed, LeasesError
 from lifecycle._util._background import running
+lazy from actors._jobs.client._route import RunningApp
+lazy from actors._jobs.registry._definition import Registry
+lazy from leases import Change, KeyValue, WatchStream
 
 from ._topic_relay import batch_key, decode_batch
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.client._route import RunningApp
-    from actors._jobs.registry._definition import Registry
-    from leases import Change, KeyValue, WatchStream
-
-    from ._topic import Subscriber
+lazy from ._topic import Subscriber
 
 MAX_BEHIND: Final = 1000
 MAX_UNSENT: Final = 1000

@@ -16,22 +16,17 @@ Rejected:
 - Publishing from each entity's own host. A crash right after the commit would lose the message in silence.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
+from collections.abc import Iterator, Sequence
 from itertools import accumulate
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 
 from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamaged
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from actors._store_context import StoreContext
-    from actors.entities._for_app import FencedWrite, StoredMessage
-    from leases import KeyValue
+lazy from actors._store_context import StoreContext
+lazy from actors.entities._for_app import FencedWrite, StoredMessage
+lazy from leases import KeyValue
 
 FORMAT: Final = 1
 MAX_BATCH_BYTES: Final = 500_000

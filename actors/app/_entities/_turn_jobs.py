@@ -1,8 +1,7 @@
 """Connect an app's job table to the commits of its entities."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Sequence
+from typing import Final, final
 
 import msgspec
 import trio
@@ -11,14 +10,10 @@ from actors._errors import ActorError
 from actors._jobs._queues import JobRequest
 from actors._jobs.table._control import START
 from leases import LeasesError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.registry._definition import JobDefinition, Registry
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import NewJob
-    from actors._jobs.worker._enqueuer import Enqueuer
+lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import NewJob
+lazy from actors._jobs.worker._enqueuer import Enqueuer
 
 OUTBOX_FORMATS: Final = (1, 2)
 """A job of format 2 can have a lock key and an entity."""

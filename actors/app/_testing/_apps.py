@@ -9,16 +9,15 @@ That run sends its asyncio code to the loop that `AsyncioLoops` has borrowed. If
 that loop is closed, and the next use of the app starts another run.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
+from collections.abc import AsyncGenerator, Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from contextvars import Context, ContextVar
 from functools import cached_property, partial
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -26,27 +25,21 @@ import trio
 from actors._errors import SystemStopped
 from actors._model.core._internals import core_of
 from actors.aio._bridge import LOOP_BORROWER
+lazy from actors._jobs._settings import AppSettings
+lazy from actors._jobs.client._route import Route, RunningApp
+lazy from actors._jobs.table._ends import EndMessage
+lazy from actors._jobs.table._manual import ManualStore
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors.entities import Entities, MemoryEntityStore
 
 from ._asyncio_loops import explain_other_loop
 from ._loop_closing import before_close
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
+lazy from ._asyncio_loops import AsyncioLoops
+lazy from ._clock import BlockClock
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from actors._jobs._settings import AppSettings
-    from actors._jobs.client._route import Route, RunningApp
-    from actors._jobs.table._ends import EndMessage
-    from actors._jobs.table._manual import ManualStore
-    from actors._jobs.table._protocol import JobStore
-    from actors.entities import Entities, MemoryEntityStore
-
-    from ._asyncio_loops import AsyncioLoops
-    from ._clock import BlockClock
-
-OpenApp: TypeAlias = "Callable[[], AbstractAsyncContextManager[object]]"
-Host: TypeAlias = "Callable[[], AbstractAsyncContextManager[Entities]]"
+type OpenApp = Callable[[], AbstractAsyncContextManager[object]]
+type Host = Callable[[], AbstractAsyncContextManager[Entities]]
 
 MAX_MESSAGE_ERRORS: Final = 10_000
 
@@ -193,8 +186,6 @@ class BlockApps:
     @cached_property
     def entity_store(self) -> MemoryEntityStore:
         """Created on demand, because its package is slow to import."""
-        from actors.entities import MemoryEntityStore
-
         store = MemoryEntityStore()
         store.now_ = self._clock.now
         return store

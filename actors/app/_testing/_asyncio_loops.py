@@ -21,17 +21,16 @@ Rejected: Borrowing the loop of whichever request enqueues a job. A `TestClient`
 loop for each request, which would break the pools that only jobs use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
+from collections.abc import Callable, Generator
 from concurrent import futures
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import pairwise
 from traceback import walk_stack
-from typing import TYPE_CHECKING, Final, NamedTuple, cast, final
+from typing import Final, NamedTuple, cast, final
 
 import trio
 
@@ -40,16 +39,11 @@ from lifecycle._util._error_observers import report_outage
 from lifecycle._util._exception_tree import related_errors
 from lifecycle._util._text import error_text
 from lifecycle._util._tracebacks import module_of
+lazy from actors._jobs.registry._definition import Registry
 
 from ._loop_closing import before_close
 from ._loop_control import call_outside_loop, can_nest, hide_task, run_nested, runner_of
 from ._test_clients import open_portal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from actors._jobs.registry._definition import Registry
-
 
 RESPONSE_TIMEOUT: Final = 2.0
 """Seconds after which a borrowed loop counts as blocked."""

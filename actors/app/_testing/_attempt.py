@@ -4,17 +4,19 @@ A `def` job always runs in the caller's thread. An async one runs in the app if 
 loop that `AsyncioLoops` chooses, or in a Trio run of its own. If that is not possible, it starts the app.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading
+from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Final, final
+from types import FrameType
+from typing import Final, final
+lazy from random import Random
 
 import trio
+lazy from asgiref.sync import async_to_sync
 
 from actors._jobs._framework import Framework
 from actors._jobs._retry import is_retry
@@ -33,19 +35,12 @@ from actors._workers._handler import JobHandler, timeout_error
 from actors._workers._outage import MAX_INTERVAL
 from actors._workers._process import Attempt
 from lifecycle._util._fresh_context import fresh_context
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._values import ClaimedJob
 
 from ._asyncio_loops import explain_other_loop
 from ._loop_control import is_on_event_loop
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from random import Random
-    from types import FrameType
-
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._values import ClaimedJob
-
-    from ._apps import BlockApps
+lazy from ._apps import BlockApps
 
 _INTERRUPT: Final = signal.SIGURG
 """Test runners use SIGALRM, and this one is ignored by default."""
@@ -185,8 +180,6 @@ class ManualAttempt:
             if self._job.loop == "trio":
                 return trio.run(on_trio)
             if django_connections() is not None:  # This brings the queries of the async ORM back to the test's thread.
-                from asgiref.sync import async_to_sync
-
                 return async_to_sync(self._await_on_asyncio)(call)
             with loops.own_loop() as runner:
                 if runner is not None:  # Otherwise another job has it, and may be waiting for this one.

@@ -1,12 +1,12 @@
 """The client that takes all calls of the process during a block."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
+from collections.abc import Awaitable, Callable, Generator, Sequence
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, ClassVar, Final, cast, final
+from typing import Any, ClassVar, Final, cast, final
+lazy from concurrent.futures import Executor, Future
 
 import trio
 
@@ -14,24 +14,18 @@ from actors._jobs.client._base import Caller
 from actors._jobs.client._on_demand import ManualClient
 from actors._jobs.client._route import Override
 from actors._model.core._current import current_cell
+lazy from actors._jobs._queues import JobRequest
+lazy from actors._jobs._settings import AppSettings
+lazy from actors._jobs.client._base import Command
+lazy from actors._jobs.client._route import RunningApp
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors._jobs.table._manual import ManualStore
+lazy from actors._jobs.table._values import Inserted, NewJob
+lazy from actors.entities._for_app import calling_turn
 
 from ._process_clock import real_monotonic
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Sequence
-    from concurrent.futures import Executor, Future
-
-    from actors._jobs._queues import JobRequest
-    from actors._jobs._settings import AppSettings
-    from actors._jobs.client._base import Command
-    from actors._jobs.client._route import RunningApp
-    from actors._jobs.registry._definition import Registry
-    from actors._jobs.table._manual import ManualStore
-    from actors._jobs.table._values import Inserted, NewJob
-
-    from ._apps import BlockApps
-    from ._runner import Runner
-
+lazy from ._apps import BlockApps
+lazy from ._runner import Runner
 
 _CAN_MAKE_JOBS_DUE: Final = (".cancel()", ".retry()", ".resume()")
 
@@ -132,6 +126,4 @@ class BlockClient(ManualClient, Override):
 def _is_in_turn() -> bool:
     if current_cell() is None:
         return False
-    from actors.entities._for_app import calling_turn
-
     return calling_turn() is not None

@@ -7,16 +7,11 @@ add up, and the last of three reminders that follow each other by 60 s would mis
 Rejected: Moving the clock of the process for `advance=` too. Existing tests skip a month and keep their login session.
 """
 
-from __future__ import annotations
-
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager
+from typing import Final, NamedTuple, final
 
 from ._process_clock import SHOWN_TIME, ProcessClock, process_time
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from contextlib import ExitStack
 
 # In seconds. A stopped clock runs again after these, for code that waits for a time.
 MAX_STOP: Final = 5.0

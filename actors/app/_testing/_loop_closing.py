@@ -8,16 +8,12 @@ the class. The wrappers stay, and do nothing without a callback, because the blo
 Rejected: Finding the runner through the garbage collector. In a large application, that takes longer than most tests.
 """
 
-from __future__ import annotations
-
 import asyncio
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, wraps
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from weakref import WeakKeyDictionary
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 _CALLBACKS: Final = WeakKeyDictionary[asyncio.AbstractEventLoop, "list[Callable[[], None]]"]()
 

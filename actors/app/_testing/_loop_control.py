@@ -1,21 +1,16 @@
 """Run an asyncio loop that belongs to a test while the test is not running it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
+from collections.abc import Callable
 from concurrent import futures
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from weakref import WeakKeyDictionary
 
 import trio
 
 from actors.aio._guest import host_loop
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
 
 HANDOVER_AFTER: Final = 2.0
 """Seconds for which a thread keeps running a paused loop for the result of another thread."""

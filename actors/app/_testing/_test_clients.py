@@ -5,8 +5,6 @@ No registry lists the clients, and a fixture may have opened one before the firs
 application, that takes longer than most tests, so later clients register themselves.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 import threading

@@ -1,23 +1,17 @@
 """Work with other threads from a Trio run that may have a virtual clock, which does not wait for them."""
 
-from __future__ import annotations
-
 import threading
 import time
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
 from lifecycle._util._background import running
+lazy from actors.aio._bridge import Bridge
 
 from ._process_clock import real_monotonic
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
-
-    from actors.aio._bridge import Bridge
 
 
 def _is_virtual() -> bool:

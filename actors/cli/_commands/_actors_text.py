@@ -1,9 +1,7 @@
 """Render actor tables and details for `tenure tree` and `tenure top`."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from msgspec import UNSET
 from rich.console import Console
@@ -13,10 +11,7 @@ from rich.text import Text
 from actors.cli._format import duration
 from lifecycle._util._text import counted, printable
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from ._dashboard_client import ActorDetails, ActorRow, ActorTree, BusyActors
+lazy from ._dashboard_client import ActorDetails, ActorRow, ActorTree, BusyActors
 
 MAX_DEPTH = 12
 """Maximum indentation level. Deeper actors are drawn at this level."""

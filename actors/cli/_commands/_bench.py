@@ -1,14 +1,16 @@
 """`tenure bench`."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform
 import statistics
 
+lazy import trio
+
 from actors.cli._format import columns
 from actors.cli._parser import Parser, duration
+
+lazy from ._bench_cases import CASES, measure
 
 DESCRIPTION = """\
 Each case alternates with its closest raw Trio equivalent in the same process. Results are medians of five rounds."""
@@ -35,10 +37,6 @@ def parser() -> Parser:
 def run(arguments: list[str]) -> int:
     """Run `tenure bench` and return its exit status."""
     options = parser().parse(arguments)
-
-    import trio
-
-    from ._bench_cases import CASES, measure
 
     rounds = trio.run(measure, options.seconds)
     python = f"{platform.python_implementation()} {platform.python_version()}"

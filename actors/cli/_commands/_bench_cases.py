@@ -1,20 +1,16 @@
 """Benchmark cases for `tenure bench`, each paired with its closest raw Trio equivalent."""
 
-from __future__ import annotations
-
 import gc
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import attrs
 import trio
 
 from actors import Actor, Request, handles, open_system
-
-if TYPE_CHECKING:
-    from actors import Ref
+lazy from actors import Ref
 
 Step: TypeAlias = Callable[[], Awaitable[int]]
 """Runs a batch of operations and returns their count."""

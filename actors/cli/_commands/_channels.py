@@ -1,7 +1,5 @@
 """`tenure channels`."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import logging
@@ -9,16 +7,32 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+
+lazy import attrs
+lazy import trio
 
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, duration, integer, size, whole_seconds
 from lifecycle._util._parse import backend_of
+lazy from actors._existing_store import missing_store
+lazy from actors.cli._format import printable
+lazy from actors.mq import (
+    ChannelError,
+    ChannelNotFound,
+    ChannelSnapshot,
+    NoMessage,
+    SettingRefused,
+    channels,
+    open_channels,
+)
+lazy from actors.mq._job_queues._conversion import QUEUE_ID_BASE
+lazy from leases import LeaseContractViolation, LeasesError
 
 from ._store_argument import StoreArgument, store_url
-
-if TYPE_CHECKING:
-    from actors.mq import ChannelSnapshot
+lazy from ._channels_copy import copy
+lazy from ._channels_dead_letters import DEFAULT_LIMIT, print_dead_letters
+lazy from ._channels_text import channel_details, table
 
 EMBEDDED = "an embedded store is private to its process; inspect it there with `await client.channels()`"
 
@@ -162,9 +176,6 @@ def run(arguments: list[str]) -> int:
     if any(backend_of(one or "") == "memory" for one in (options.copy_to, options.copy_payload_to)):
         return fail("channels", "an embedded store ends with this command; copy to a store that lasts", 2)
 
-    from actors.mq import ChannelError, ChannelNotFound, NoMessage, SettingRefused
-    from leases import LeaseContractViolation, LeasesError
-
     # Errors are printed below; do not log them as well.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)
     try:
@@ -200,12 +211,6 @@ def _invalid_combination(options: _Options) -> str | None:
 
 def _execute(options: _Options, *, is_app: bool) -> int:
     """Copy, change or list channels, and return the exit status. The stores in `options` must be URLs."""
-    import trio
-
-    from actors._existing_store import missing_store
-
-    from ._channels_copy import copy
-
     url = options.url
     payload = options.payload
     # Opening a store that does not exist would create it.
@@ -228,8 +233,6 @@ def _execute(options: _Options, *, is_app: bool) -> int:
 
 def _run_action(options: _Options, channel: ChannelSnapshot, cluster: str) -> int:
     """Apply the action to a channel, or to each dead letter that `--id` names. Return the worst exit status."""
-    import trio
-
     logging.getLogger("tenure.mq").setLevel(logging.WARNING)
     settings = {"retention": options.retention} if options.settings is None else dict(options.settings)
     change = partial(_change, options.url, channel, options.payload, cluster, options.actions[0], settings)
@@ -240,8 +243,6 @@ def _run_action(options: _Options, channel: ChannelSnapshot, cluster: str) -> in
 
 
 def _print_channels(options: _Options, found: Sequence[ChannelSnapshot], cluster: str, *, is_app: bool) -> None:
-    from ._channels_text import channel_details, table
-
     if options.as_json:
         print(_to_json(found))
     elif options.channel is None:
@@ -255,8 +256,6 @@ def _print_channels(options: _Options, found: Sequence[ChannelSnapshot], cluster
 
 async def _read_channels(url: str, name: str | None, payload: str | None, cluster: str) -> Sequence[ChannelSnapshot]:
     """Read all channels, or look one up by name and then by id."""
-    from actors.mq import ChannelNotFound, channels
-
     if name is None:
         return await channels(url, payload=payload, cluster=cluster)
     try:
@@ -271,10 +270,6 @@ async def _list_dead_letters(
     url: str, channel: int, payload: str | None, cluster: str, limit: int | None, as_json: bool
 ) -> int:
     """Print a channel's dead letters and return the exit status."""
-    from actors.mq import open_channels
-
-    from ._channels_dead_letters import DEFAULT_LIMIT, print_dead_letters
-
     async with open_channels(url, payload=payload, cluster=cluster) as client:
         await print_dead_letters(client, channel, limit or (_LARGEST if as_json else DEFAULT_LIMIT), as_json)
     return 0
@@ -290,10 +285,6 @@ async def _change(
     letter_id: str | None,
 ) -> int:
     """Apply one action to a channel, print the result and return the exit status."""
-    from actors.cli._format import printable
-    from actors.mq import open_channels
-    from actors.mq._job_queues._conversion import QUEUE_ID_BASE
-
     channel, shown = found.id, printable(found.name or str(found.id))
     async with open_channels(url, payload=payload, cluster=cluster) as client:
         if action == "delete":
@@ -321,8 +312,6 @@ async def _change(
 
 
 def _to_json(channels: Sequence[ChannelSnapshot]) -> str:
-    import attrs
-
     def finite(_owner: object, _field: object, value: object) -> object:
         return "inf" if value == inf else value  # JSON has no infinity
 

@@ -1,10 +1,8 @@
 """`tenure channels --copy-to`."""
 
-from __future__ import annotations
-
 import json
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import attrs
 import trio
@@ -12,11 +10,7 @@ import trio
 from actors.cli._format import columns, printable, size
 from actors.mq._copy._run import Copied, copy_channels, open_stores
 from actors.mq._job_queues._conversion import QUEUE_ID_BASE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from actors.mq._copy._target import ChannelCopy
+lazy from actors.mq._copy._target import ChannelCopy
 
 
 @attrs.define

@@ -1,17 +1,12 @@
 """Print dead letters for `tenure channels --dead-letters`."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 from actors.cli._format import printable, shortened, timestamp
 from lifecycle._util._plain_values import plain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from actors.mq import ChannelClient, FailedMessage
+lazy from actors.mq import ChannelClient, FailedMessage
 
 DEFAULT_LIMIT: Final = 100
 """Dead letters to print as text. JSON has no default limit."""

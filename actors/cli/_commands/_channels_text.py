@@ -1,15 +1,9 @@
 """Render channel snapshots for `tenure channels`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 from actors.cli._format import columns, duration, printable, size
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from actors.mq import ChannelSnapshot
+lazy from actors.mq import ChannelSnapshot
 
 
 def table(channels: Sequence[ChannelSnapshot]) -> str:

@@ -3,22 +3,19 @@
 The scripts are derived from the argparse parsers. cyclopts only generates and installs them; it parses no arguments.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
+from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
+
+lazy from cyclopts import App, Parameter
+lazy from cyclopts.completion import ShellDetectionError, detect_shell
 
 from actors.cli._help import fail
 from actors.cli._parser import Parser, help_text
 from actors.cli._registry import COMMANDS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from cyclopts import App
 
 ACTIVATION_HINTS = {
     "bash": "new shells load it, if the package bash-completion is installed",
@@ -57,8 +54,6 @@ def run(arguments: list[str]) -> int:
     """Run `tenure completion` and return its exit status."""
     options = parser().parse(arguments)
 
-    from cyclopts.completion import ShellDetectionError, detect_shell
-
     app = completion_spec()
     try:
         shell = options.shell or detect_shell()
@@ -77,8 +72,6 @@ def run(arguments: list[str]) -> int:
 
 def completion_spec() -> App:
     """Describe all commands to the script generator."""
-    from cyclopts import App
-
     app = App(name="tenure", help_format="plaintext", version_flags=())
     for name, summary in COMMANDS.items():
         module = import_module(f"{__package__}._{name}")
@@ -93,7 +86,6 @@ def completion_spec() -> App:
 
 def _as_function(parser: Parser) -> Callable[..., None]:
     """Return a placeholder function whose signature mirrors the parser's arguments."""
-    from cyclopts import Parameter
 
     def function(**_: object) -> None:
         raise NotImplementedError

@@ -1,13 +1,12 @@
 """`tenure demo`."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from pathlib import Path
 
 from actors.cli._help import fail
 from actors.cli._parser import Parser, duration, integer, number
+lazy from actors.demo import DemoError, Settings, run as run_demo, run_full_, standard_library
 
 DESCRIPTION = """\
 By default, readers send files to a pool of workers, which count words, lines and functions. Injected faults crash some
@@ -42,8 +41,6 @@ def run(arguments: list[str]) -> int:
         if options.path is None:
             options.limit = options.limit or FULL_LIMIT
             options.pace = FULL_PACE if options.pace is None else options.pace
-
-    from actors.demo import DemoError, Settings, run as run_demo, run_full_, standard_library
 
     # The report is printed below. Critical records stay enabled because they precede a forced exit.
     logging.getLogger("tenure").setLevel(logging.CRITICAL)

@@ -1,12 +1,12 @@
 """Options and help for `tenure entities`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 
 from actors.cli._help import STORE, usage_error
 from actors.cli._parser import Parser, integer
+
+lazy from ._entities_actions import execute
 
 DESCRIPTION = """\
 The commands work directly on the store, whether or not the application is running. They import its code only if
@@ -40,8 +40,6 @@ def run(arguments: list[str]) -> int:
     if name not in SUBCOMMANDS:  # It is not repeated, because it may be a URL with a password.
         return usage_error("entities", f"the first argument must be one of {', '.join(SUBCOMMANDS)}")
     options = subcommand_parser(name).parse(leading + rest)
-
-    from ._entities_actions import execute
 
     return execute(name, options)
 

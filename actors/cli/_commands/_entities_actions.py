@@ -1,13 +1,13 @@
 """Run the subcommands of `tenure entities` and format their output, with escapes that make any key printable."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys
+from collections.abc import Iterator
 from contextlib import closing
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from argparse import Namespace
 
 from actors._errors import InvalidSetting
 from actors.cli._format import columns, printable, size, timestamp
@@ -19,10 +19,7 @@ from actors.entities._admin._transfer import export_store, export_to_file, impor
 from leases import LeaseContractViolation, LeasesError
 
 from ._store_argument import StoreArgument, describe_store
-
-if TYPE_CHECKING:
-    from argparse import Namespace
-    from collections.abc import Iterator
+lazy from ._entities_jobs import describe_jobs
 
 _HEADER: Final = ("TYPE", "VERSION", "STATE", "REMINDERS", "PENDING", "DEAD", "KEY")
 _SECTIONS: Final = {"reminders": "Reminders", "pending": "Pending messages", "dead_letters": "Dead letters"}
@@ -70,8 +67,6 @@ def _dispatch(name: str, store: StoreArgument, options: Namespace) -> None:
     elif name == "show":
         details = show_entity(url, selection, options.limit)
         if details["jobs"]:
-            from ._entities_jobs import describe_jobs
-
             details["jobs"] = describe_jobs(store, details["jobs"], _warn)
         print(json.dumps(details, indent=2) if as_json else "\n".join(details_lines(details)))
     elif name == "delete":

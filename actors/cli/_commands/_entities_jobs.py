@@ -1,8 +1,6 @@
 """Describe the jobs of an entity for `tenure entities show`, as `tenure jobs` sees them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 import trio
 
@@ -11,10 +9,7 @@ from actors._jobs.monitor import JobBrowser, JobMonitor
 from actors.app._internals import route_of
 from leases import LeasesError
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from ._store_argument import StoreArgument
+lazy from ._store_argument import StoreArgument
 
 
 def describe_jobs(

@@ -6,10 +6,12 @@ import inspect
 import logging
 import os
 import sys
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, redirect_stdout
 from difflib import get_close_matches
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeGuard
+from types import ModuleType
+from typing import Any, Final, NamedTuple, TypeGuard
 
 from _tenure.shadowing import describe_shadowing
 from actors.cli._help import CommandError, UsageError
@@ -17,17 +19,17 @@ from lifecycle._util._callables import is_async, is_lambda, name_of, signature_o
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._text import printable
+lazy from actors import InvalidSetting, System, Tracer
+lazy from actors._existing_store import missing_store
+lazy from actors._jobs._framework import Framework
+lazy from actors._jobs.registry._definition import Registry
+lazy from actors.aio import AdminApp
+lazy from actors.app import App
+lazy from actors.app._internals import prepare_run, route_of, selected_jobs
+lazy from leases import LeasesError, StoreUrlInvalid
 
 from ._store_argument import describe_store
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-    from types import ModuleType
-
-    from actors import System, Tracer
-    from actors._jobs.registry._definition import Registry
-    from actors.aio import AdminApp
-    from actors.app import App
+lazy from ._import_error import application_traceback, summary
 
 SIGNATURE_HINT = "expected an `async def` that takes a `System` or a `ServiceContext`"
 
@@ -49,8 +51,6 @@ class ImportFailed(InvalidEntryPoint):
     """The application's module raised an exception, or exited, while it was imported."""
 
     def __init__(self, target: str, error: BaseException) -> None:
-        from ._import_error import application_traceback, summary
-
         super().__init__(target, summary(target.partition(":")[0], error))
         self.traceback = application_traceback(error)
         if isinstance(error, SystemExit) and error.code:  # A service manager may act on the module's own status.
@@ -104,9 +104,6 @@ def load_app(target: str, expected: str = "MODULE:APP, such as shop.main:app") -
 
 def shared_store(target: str, app: App) -> str:
     """Return the URL of an app's store. Raises `InvalidEntryPoint` if it has none that another process can open."""
-    from actors import InvalidSetting
-    from actors.app._internals import route_of
-
     try:
         url = route_of(app).configured_url()
     except InvalidSetting as error:
@@ -127,11 +124,6 @@ def _hint(module_name: str, default: str = SIGNATURE_HINT) -> str:
 
 
 def _app_entry_point(target: str, app: App, jobs: str | None, has_log_level: bool) -> EntryPoint:
-    from actors import InvalidSetting
-    from actors._existing_store import missing_store
-    from actors.app._internals import prepare_run, route_of
-    from leases import LeasesError, StoreUrlInvalid
-
     route, is_new = route_of(app), False
     try:
         serve = prepare_run(app, jobs, lambda: log_start(app, jobs, is_new=is_new, has_log_level=has_log_level))
@@ -213,9 +205,6 @@ def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) 
         is_new: Whether the store has just been created.
         has_log_level: Whether the command was given a log level, which alone can suppress the line.
     """
-    from actors._jobs._framework import Framework
-    from actors.app._internals import route_of, selected_jobs
-
     store = describe_store(route_of(app).configured_url())
     notes = ["in memory"] if store.startswith("embedded:") else []
     notes += ["from TENURE_STORE"] if environment_variable("TENURE_STORE") else []

@@ -1,7 +1,5 @@
 """Describe an exception from the import of an application's module."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import re

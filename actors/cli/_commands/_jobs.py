@@ -1,12 +1,22 @@
 """`tenure jobs`."""
 
-from __future__ import annotations
-
 import logging
+
+lazy import trio
 
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser, integer
 from lifecycle._util._parse import backend_of
+lazy from actors import ActorError, InvalidSetting
+lazy from actors._existing_store import missing_store
+lazy from actors._jobs._framework import Framework
+lazy from actors.app._internals import route_of
+lazy from leases import LeaseContractViolation, LeasesError
+
+lazy from ._entry_point import load_app
+lazy from ._jobs_actions import ChangeCommand
+lazy from ._jobs_listing import ListCommand
+lazy from ._store_argument import store_url
 
 DESCRIPTION = """\
 Shows each job's counts by state and its serving processes, and each schedule's last and next run. It imports the app
@@ -65,19 +75,6 @@ def run(arguments: list[str]) -> int:
             parser().error(f"name one job (got {options.name!r} and {name!r})")
     if options.store == "":  # An unset shell variable must not direct --discard at the app's own store.
         parser().error("--store is empty")
-
-    import trio
-
-    from actors import ActorError, InvalidSetting
-    from actors._existing_store import missing_store
-    from actors._jobs._framework import Framework
-    from actors.app._internals import route_of
-    from leases import LeaseContractViolation, LeasesError
-
-    from ._entry_point import load_app
-    from ._jobs_actions import ChangeCommand
-    from ._jobs_listing import ListCommand
-    from ._store_argument import store_url
 
     app = load_app(options.target)
     try:

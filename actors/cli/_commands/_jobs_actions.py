@@ -1,11 +1,9 @@
 """Retry, discard, cancel, pause and resume jobs for `tenure jobs`."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from actors._jobs._info import stored_id
 from actors._jobs.monitor import (
@@ -19,13 +17,11 @@ from actors._jobs.table._control import JOB_STATES
 from actors.app._internals import route_of
 from actors.cli._format import printable
 from actors.cli._help import UsageError, fail
+lazy from actors._jobs.monitor import Changed
+lazy from actors._jobs.table._control import Action, JobState
 
 from ._jobs_command import JobsCommand, Progress, state_word
 from ._jobs_text import counted
-
-if TYPE_CHECKING:
-    from actors._jobs.monitor import Changed
-    from actors._jobs.table._control import Action, JobState
 
 _MIN_PROGRESS: Final = 1000
 """An action on more jobs shows its progress."""

@@ -6,8 +6,9 @@ import shlex
 import sys
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 
@@ -24,14 +25,10 @@ from actors.app._internals import route_of
 from actors.cli._format import printable
 from actors.cli._help import UsageError
 from lifecycle._util._redact import redact
+lazy from actors._jobs.table._control import JobState
+lazy from actors.app import App
 
 from ._jobs_text import counted
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._control import JobState
-    from actors.app import App
 
 _SPELLINGS: Final = {"canceled": "cancelled"}
 

@@ -1,9 +1,6 @@
 """`tenure migrate --jobs-to-channels`."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -13,9 +10,7 @@ from actors._existing_store import missing_store
 from actors._jobs.etcd._import._export import export_jobs
 from actors.cli._help import fail
 from leases import LeaseContractViolation, LeasesError, open_store
-
-if TYPE_CHECKING:
-    from actors._jobs.etcd._import._export import ExportedQueue
+lazy from actors._jobs.etcd._import._export import ExportedQueue
 
 
 def move_jobs_to_channels(url: str, app: str | None, *, as_json: bool) -> int:

@@ -1,23 +1,20 @@
 """`tenure nodes`."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+
+lazy import trio
 
 from actors.cli._format import columns, printable
 from actors.cli._help import STORE, STORE_HELP, fail
 from actors.cli._parser import Parser
 from lifecycle._util._parse import backend_of
+lazy from actors._existing_store import missing_store
+lazy from leases import LeaseContractViolation, LeasesError, Member, open_leases
 
 from ._store_argument import StoreArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases import Member
 
 EMBEDDED = "an embedded store is private to its process; inspect it there with `leases.members()`"
 
@@ -55,11 +52,6 @@ def run(arguments: list[str]) -> int:
     if backend_of(url) == "memory":
         return fail("nodes", EMBEDDED, 2)
 
-    import trio
-
-    from actors._existing_store import missing_store
-    from leases import LeaseContractViolation, LeasesError
-
     logging.getLogger("tenure").setLevel(logging.CRITICAL)  # errors are printed below
     try:
         if problem := trio.run(missing_store, url):
@@ -86,10 +78,6 @@ def run(arguments: list[str]) -> int:
 
 async def _read_members(url: str, cluster: str) -> tuple[list[Member], list[str]]:
     """Return the members sorted by name, and an error message for each unreadable record."""
-    import trio
-
-    from leases import open_leases
-
     with trio.fail_after(TIMEOUT):
         async with open_leases(url) as leases, leases.members(cluster) as members:
             return [members[name] for name in sorted(members)], [str(error) for error in members.unreadable.values()]

@@ -4,10 +4,8 @@ A topology function does not return while it serves, so its return cannot mark t
 that through Trio's `task_status` protocol, or it is observed waiting for shutdown.
 """
 
-from __future__ import annotations
-
 import inspect
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import trio
 
@@ -15,11 +13,7 @@ from actors import System
 from actors._model.core._slow_start import SLOW_START
 from lifecycle._util._callables import layers, name_of, signature_of
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle import ServiceLifecycle
+lazy from lifecycle import ServiceLifecycle
 
 POLL_INTERVAL = 0.02
 """Seconds between checks during startup."""

@@ -1,15 +1,14 @@
 """Resolve an argument that names a store, as a URL or as MODULE:APP. Keep imports cheap: `tenure tubes` loads this."""
 
-from __future__ import annotations
-
 import re
 
 from lifecycle._util._parse import backend_of, normalize_url
 from lifecycle._util._redact import redact
+lazy from actors.app import App
+lazy from actors.app._internals import required_partitions
+lazy from leases._sql.sqlite._url import SqliteUrl
 
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from actors.app import App
+lazy from ._entry_point import load_app, shared_store
 
 _SCHEMES = ("embedded", "etcd", "postgres", "postgresql", "redis", "rediss", "sqlite")
 """These are never module names: `sqlite:state` is a file, and the others are mistyped URLs, maybe with a password."""
@@ -23,8 +22,6 @@ class StoreArgument:
         self.app: App | None = None
         match = re.fullmatch(r"([\w./-]+):[^\W\d]\w*", text.strip())
         if match is not None and match[1].lower() not in _SCHEMES:
-            from ._entry_point import load_app, shared_store
-
             self.app = load_app(match[0], "MODULE:APP or a store URL, such as sqlite:PATH")
             self.url = shared_store(match[0], self.app)
 
@@ -36,8 +33,6 @@ class StoreArgument:
     @property
     def partitions(self) -> int | None:
         """The partition count that the app requires of its entity store, or None for any."""
-        from actors.app._internals import required_partitions
-
         return None if self.app is None else required_partitions(self.app)
 
 
@@ -50,7 +45,5 @@ def describe_store(url: str) -> str:
     """Return a valid URL without its credentials, and with an absolute path if it names a file."""
     url = normalize_url(url)
     if backend_of(url) == "sqlite":
-        from leases._sql.sqlite._url import SqliteUrl
-
         url = f"sqlite:{SqliteUrl.parse(url).path}"
     return redact(url)

@@ -1,12 +1,15 @@
 """`tenure top`."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Literal, get_args
 
+lazy import trio
+
 from actors.cli._parser import Parser, duration
+
+lazy from ._dashboard_client import DashboardClient
+lazy from ._top_watch import TopView, print_once, watch
 
 Sort = Literal["path", "waiting", "handled", "rate", "restarts", "in-hand"]
 
@@ -45,11 +48,6 @@ def parser() -> Parser:
 def run(arguments: list[str]) -> int:
     """Run `tenure top` and return its exit status."""
     options = parser().parse(arguments)
-
-    import trio
-
-    from ._dashboard_client import DashboardClient
-    from ._top_watch import TopView, print_once, watch
 
     client = DashboardClient(options.url, options.admin_token_file)
     view = TopView(client, options.sort, under=options.under, filter=options.filter, has_stacks=options.stacks)

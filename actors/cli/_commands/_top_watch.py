@@ -1,31 +1,25 @@
 """The view of `tenure top`, and its interactive and one-shot output. The dashboard measures, sums and sorts."""
 
-from __future__ import annotations
-
 import os
 import sys
 import termios
 import tty
+from collections.abc import Generator
 from contextlib import contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 import trio
 from rich.console import Group
 from rich.live import Live
 from rich.text import Text
+lazy from rich.console import Console
+lazy from rich.table import Table
 
 from ._actors_text import console, headline, show, stack_lines, table
 from ._dashboard_client import REDACTED_NOTE, DashboardError, InvalidDashboardRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from rich.console import Console
-    from rich.table import Table
-
-    from ._dashboard_client import ActorTree, DashboardClient
+lazy from ._dashboard_client import ActorTree, DashboardClient
 
 API_SORT_KEYS: Final = {
     "path": "path",

@@ -1,7 +1,5 @@
 """Options and help for `tenure tubes show`, `check`, `export` and `import`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

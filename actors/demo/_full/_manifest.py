@@ -1,22 +1,16 @@
 """The manifest: the durable record of each file's checksum."""
 
-from __future__ import annotations
-
 import hashlib
 import json
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import trio
 
 from actors.demo._errors import FileError
 from actors.demo._files import opened, reason_of
 from lifecycle import MetadataReceipt
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors.mq import Message
-    from lifecycle import MetadataWriter
+lazy from actors.mq import Message
+lazy from lifecycle import MetadataWriter
 
 UNREADABLE = "unreadable: "
 

@@ -1,17 +1,12 @@
 """The outcome of `tenure demo --full`."""
 
-from __future__ import annotations
-
 import json
 from itertools import islice
-from typing import TYPE_CHECKING
 
 import attrs
 
 from lifecycle._util._text import printable
-
-if TYPE_CHECKING:
-    from lifecycle import ShutdownReport
+lazy from lifecycle import ShutdownReport
 
 MAX_LISTED = 10
 

@@ -1,7 +1,5 @@
 """The worker process: it takes paths from the tube and puts checksums into the channel."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import suppress

@@ -1,16 +1,12 @@
 """Delete an entity, and redrive failing messages. Both are safe while the application runs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lifecycle._util._environment import wall_time
 
 from ._inspect import NOT_FOUND, RETRYING
 from ._session import AdminError, open_transaction
-
-if TYPE_CHECKING:
-    from ._session import Selection
+lazy from ._session import Selection
 
 _FENCE: Final = """INSERT INTO tenure_entity_partitions AS p (name, epoch) VALUES (?, 2)
     ON CONFLICT (name) DO UPDATE SET epoch = p.epoch + 1"""

@@ -1,21 +1,16 @@
 """Open a validated transaction on a SQLite or PostgreSQL store."""
 
-from __future__ import annotations
-
 import tempfile
+from collections.abc import Generator
 from contextlib import contextmanager
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from actors.entities._partition_map import MAX_KEY_BYTES, encode_text, partition_of
 from actors.entities._stores._metadata import SELECT_METADATA, check_metadata
 from actors.entities._stores._open import entity_backend_of
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors.entities._stores._metadata import StoreMetadata
-    from actors.entities._stores._protocol import AdminTransaction
+lazy from actors.entities._stores._metadata import StoreMetadata
+lazy from actors.entities._stores._protocol import AdminTransaction
 
 
 class AdminError(Exception):

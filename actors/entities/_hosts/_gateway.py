@@ -1,10 +1,9 @@
 """The exported actor through which other hosts reach this host's entities."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar, Final, final
+from typing import ClassVar, Final, final
 from weakref import WeakSet
 
 import trio
@@ -19,17 +18,12 @@ from actors.entities._runtime._call import Call
 from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
 from actors.node._remoting._remote_cell import RemoteAsk
 from lifecycle._util._struct import Struct
+lazy from actors._model.core._reply import Ask, DeferredReply
+lazy from actors.entities._runtime._activations import ActivationTable
+lazy from actors.entities._runtime._call import Result
 
 from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, encode_result
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._model.core._reply import Ask, DeferredReply
-    from actors.entities._runtime._activations import ActivationTable
-    from actors.entities._runtime._call import Result
-
-    from ._peers import Peers
+lazy from ._peers import Peers
 
 MAX_REMEMBERED: Final = 10_000
 

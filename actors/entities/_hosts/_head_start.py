@@ -17,19 +17,15 @@ Rejected:
 - Storing each request before it is sent. That is impossible during the outage.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable, Mapping
+from typing import Final, final
 
 import trio
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+lazy from actors.entities._runtime._context import EntityContext
+lazy from actors.entities._runtime._partitions import PartitionTable
 
-    from actors.entities._runtime._context import EntityContext
-    from actors.entities._runtime._partitions import PartitionTable
-
-    from ._placement import Host
+lazy from ._placement import Host
 
 # All in seconds.
 RECONNECT_TIME: Final = 1.0

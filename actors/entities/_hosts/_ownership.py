@@ -31,10 +31,9 @@ Rejected:
 - Refusing to start without a link to the other hosts. An overlapping deploy would deadlock.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 import trio
@@ -44,21 +43,16 @@ from actors.entities._runtime._context import TRANSIENT_ERRORS
 from actors.entities._stores._protocol import Renewal
 from leases import StoreError
 from lifecycle._util._struct import replace
+lazy from actors.entities._runtime._activations import ActivationTable
+lazy from actors.entities._runtime._partitions import Partition
+lazy from actors.entities._runtime._router import Router
+lazy from actors.entities._stores._protocol import EntityId, Owners
 
 from ._head_start import AFTER_HANDOVER, AFTER_TAKEOVER, HeadStart
 from ._peers import LINK_TIMEOUT
 from ._placement import Host, HostRecord, Placement, closes_cycle, observe
 from ._unserved import UnservedTypes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from actors.entities._runtime._activations import ActivationTable
-    from actors.entities._runtime._partitions import Partition
-    from actors.entities._runtime._router import Router
-    from actors.entities._stores._protocol import EntityId, Owners
-
-    from ._peers import Peers
+lazy from ._peers import Peers
 
 # All in seconds.
 MAX_RENEWAL_INTERVAL: Final = 1.0

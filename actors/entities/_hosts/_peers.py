@@ -1,10 +1,9 @@
 """Forward requests to the gateways of other hosts."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from typing import Any, Final, cast, final
 
 import trio
 
@@ -15,22 +14,17 @@ from actors._model.core._reply import Ask
 from actors.entities._errors import path_of
 from actors.entities._partition_map import GENERATED_ID_PREFIX
 from actors.node import NotDelivered, NotSerializable
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._ref import Ref
+lazy from actors.entities._runtime._activations import ActivationTable
+lazy from actors.entities._runtime._call import Call, Destination, Result
+lazy from actors.entities._runtime._context import EntityContext
+lazy from actors.entities._runtime._router import Router
+lazy from actors.entities._stores._protocol import EntityId, StoredMessage
 
 from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, decode_result
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._ref import Ref
-    from actors.entities._runtime._activations import ActivationTable
-    from actors.entities._runtime._call import Call, Destination, Result
-    from actors.entities._runtime._context import EntityContext
-    from actors.entities._runtime._router import Router
-    from actors.entities._stores._protocol import EntityId, StoredMessage
-
-    from ._links import Links
-    from ._placement import Host, HostRecord
+lazy from ._links import Links
+lazy from ._placement import Host, HostRecord
 
 _ANY_ACTOR: Final = cast("type[Actor[Any]]", Actor)
 """Looking a gateway up by its base class keeps its private module path out of the wire format."""

@@ -1,19 +1,14 @@
 """The record of a host, and the sans-I/O rules that decide which hosts are alive and who gets a partition."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from xxhash import xxh3_64_intdigest
 
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from actors.entities._stores._protocol import Owners
+lazy from actors.entities._stores._protocol import Owners
 
 DEFAULT_TTL: Final = 5.0
 """Seconds without a renewal after which a host loses its partitions, unless its cluster has another TTL."""

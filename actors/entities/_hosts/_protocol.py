@@ -1,8 +1,6 @@
 """The messages between entity hosts. Their names and fields are part of the wire format."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import trio
@@ -15,11 +13,9 @@ from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
 from actors.node._remoting._error_codec import remote_failure
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._text import encodable
-
-if TYPE_CHECKING:
-    from actors.entities._runtime._call import Call, Result
-    from actors.entities._stores._protocol import EntityId
-    from transport.wire import Messages
+lazy from actors.entities._runtime._call import Call, Result
+lazy from actors.entities._stores._protocol import EntityId
+lazy from transport.wire import Messages
 
 MAX_TEXT_LENGTH: Final = 2000
 

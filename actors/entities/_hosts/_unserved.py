@@ -4,23 +4,18 @@ It is only a warning, because an application that has removed a type on purpose 
 partition gets the owner `UNSERVED`, which `tenure entities` can see even after every process has stopped.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterable, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
 from actors.entities._stores._protocol import UNSERVED
 from leases import StoreError
+lazy from actors.entities._runtime._context import EntityContext
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
-
-    from actors.entities._runtime._context import EntityContext
-
-    from ._placement import Host
+lazy from ._placement import Host
 
 _TEXT: Final = (
     "No process serves the stored entity type %s, so its state is not loaded, and its reminders and messages wait. If"

@@ -1,11 +1,9 @@
 """Activate entities on demand, and passivate them when they are idle or over the limit."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from urllib.parse import quote
 
 import trio
@@ -14,24 +12,21 @@ from actors._errors import ActorStopped, SystemStopped
 from actors._model.supervision._child import Child
 from actors.entities._errors import TooManyRequests, path_of
 from lifecycle._util._fresh_context import template_context
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.supervision._child import AnyChild
+lazy from actors._model.supervision._handle import Supervision
+lazy from actors.entities._stores._protocol import EntityId
 
 from ._activation import Activation, EntityActor
 from ._isolation import Isolation
 from ._replies import RequestIndex
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.supervision._child import AnyChild
-    from actors._model.supervision._handle import Supervision
-    from actors.entities._stores._protocol import EntityId
-
-    from ._call import Call
-    from ._committer import GroupCommitter
-    from ._context import EntityContext
-    from ._loader import Loader
-    from ._overdue import DueTimes
-    from ._partitions import Partition, PartitionTable
+lazy from ._call import Call
+lazy from ._committer import GroupCommitter
+lazy from ._context import EntityContext
+lazy from ._loader import Loader
+lazy from ._overdue import DueTimes
+lazy from ._partitions import Partition, PartitionTable
 
 PASSIVATIONS_PER_STEP: Final = 100
 

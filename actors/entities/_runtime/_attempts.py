@@ -1,15 +1,11 @@
 """Count the attempts of a stored message, and schedule its retries. Sans-I/O."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._struct import replace
 from lifecycle._util._text import printable
-
-if TYPE_CHECKING:
-    from actors.entities._stores._protocol import StoredMessage
+lazy from actors.entities._stores._protocol import StoredMessage
 
 FIRST_RETRY_DELAY: Final = 1.0
 MAX_RETRY_DELAY: Final = 3600.0

@@ -15,15 +15,11 @@ Rejected:
 - A time budget for those partitions. It delays their other recipients, and the cost would depend on the machine's load.
 """
 
-from __future__ import annotations
-
+from collections.abc import Container, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
-if TYPE_CHECKING:
-    from collections.abc import Container, Mapping, Sequence
-
-    from actors.entities._stores._protocol import EntityId, StoredMessage
+lazy from actors.entities._stores._protocol import EntityId, StoredMessage
 
 LONG_BACKLOG: Final = 32
 """A recipient with this many messages in a full page probably has many more in the store."""

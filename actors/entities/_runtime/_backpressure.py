@@ -6,15 +6,12 @@ group of turns, which can add several pages. So under full load, the outbox woul
 Other hosts, or an outage, can keep the relay behind. After each `MAX_HOLD`, turns therefore run freely for as long.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
-if TYPE_CHECKING:
-    from ._call import Call
+lazy from ._call import Call
 
 MAX_HOLD: Final = 1.0
 """In seconds."""

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from math import inf
-from typing import TYPE_CHECKING, ClassVar, Final, Protocol, TypeAlias
+from typing import ClassVar, Final, Protocol, TypeAlias
 
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors._model.core._cell import Cell
-    from actors._model.telemetry._tracing import TracedMessage
-    from actors.entities._stores._protocol import EntityId, StoredMessage
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.telemetry._tracing import TracedMessage
+lazy from actors.entities._stores._protocol import EntityId, StoredMessage
 
 Result: TypeAlias = bytes | Exception
 """A serialized reply, or the error for the caller."""

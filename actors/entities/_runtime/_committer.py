@@ -34,7 +34,8 @@ Rejected:
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable, Sequence
+from typing import Final, final
 
 import trio
 
@@ -44,21 +45,15 @@ from leases import OutcomeUnknown, StoreError
 from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
 
 from ._context import LOGGER, TRANSIENT_ERRORS
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._jobs.table._values import NewJob
-    from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
-
-    from ._activation import Activation
-    from ._call import Call, Result
-    from ._context import EntityContext
-    from ._partitions import Partition, PartitionTable
-
+lazy from ._activation import Activation
+lazy from ._call import Call, Result
+lazy from ._context import EntityContext
+lazy from ._partitions import Partition, PartitionTable
 
 _log = get_logger(LOGGER)
 

@@ -1,9 +1,8 @@
 """The configuration and counters of one `open_entities` block. They survive a restart of its actors."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import count
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
@@ -18,21 +17,17 @@ from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import id_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
+lazy from actors._model.core._system import System
+lazy from actors._model.core._system_core import SystemCore
+lazy from actors.entities._app_services import AppServices, Bridge, Clock, JobTable, Relay
+lazy from actors.entities._entities import Entities
+lazy from actors.entities._entity_type import EntityType
+lazy from actors.entities._settings import EntitySettings
+lazy from actors.entities._stores._protocol import EntityStore
+lazy from actors.mq import Producer
+lazy from leases import StoreError
 
 from ._backpressure import RelayBackpressure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-
-    from actors._model.core._system import System
-    from actors._model.core._system_core import SystemCore
-    from actors.entities._app_services import AppServices, Bridge, Clock, JobTable, Relay
-    from actors.entities._entities import Entities
-    from actors.entities._entity_type import EntityType
-    from actors.entities._settings import EntitySettings
-    from actors.entities._stores._protocol import EntityStore
-    from actors.mq import Producer
-    from leases import StoreError
 
 LOGGER: Final = "tenure.actors.entities"
 

@@ -7,27 +7,23 @@ it. So it takes effect once, with no deduplication window and no cursor that cou
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection, Sequence
 from heapq import merge
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from leases import StoreError
 from lifecycle._util._wall_clock import step_check_interval
+lazy from actors.entities._stores._protocol import EntityId, StoredMessage
 
 from ._backlogs import Backlogs
 from ._delivery import Deliveries
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from actors.entities._stores._protocol import EntityId, StoredMessage
-
-    from ._activations import ActivationTable
-    from ._partitions import Partition
+lazy from ._activations import ActivationTable
+lazy from ._partitions import Partition
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between reads when idle. It bounds the delay if another process's notification is lost."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from datetime import timedelta
 
 from actors._errors import InvalidSetting
 from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient
@@ -20,19 +22,13 @@ from actors.entities._partition_map import (
 from actors.entities._stores._protocol import IMMEDIATELY, StoredMessage
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._struct import Struct, replace
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.entities._app_services import RegisteredJob, RegisteredTopic
+lazy from actors.entities._entity_type import EntityType
+lazy from actors.mq import Payload
 
 from ._attempts import scheduled_time
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from datetime import timedelta
-
-    from actors._jobs.table._values import NewJob
-    from actors.entities._app_services import RegisteredJob, RegisteredTopic
-    from actors.entities._entity_type import EntityType
-    from actors.mq import Payload
-
-    from ._context import EntityContext
+lazy from ._context import EntityContext
 
 MAX_REMINDERS: Final = 1000
 MAX_TURN_MESSAGES: Final = 10_000

@@ -39,19 +39,15 @@ Rejected:
 - Isolating at the sender. Several processes send to one owner.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from ._call import BYSTANDER_BLAME, SUSPECT_BLAME
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from ._call import Call
-    from ._partitions import PartitionTable
+lazy from ._call import Call
+lazy from ._partitions import PartitionTable
 
 MAX_BLAME: Final = BYSTANDER_BLAME + SUSPECT_BLAME
 MAX_DELAY: Final = 3.0

@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from leases import StoreError
+lazy from actors.entities._stores._protocol import EntityId, StoredEntity, StoredReply
 
 from ._context import TRANSIENT_ERRORS
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from actors.entities._stores._protocol import EntityId, StoredEntity, StoredReply
-
-    from ._context import EntityContext
-    from ._partitions import Partition
+lazy from ._context import EntityContext
+lazy from ._partitions import Partition
 
 MAX_BATCH: Final = 512
 

@@ -1,15 +1,12 @@
 """Periodically delete expired replies and sample the store's backlog."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from leases import StoreError
 
-if TYPE_CHECKING:
-    from ._context import EntityContext
+lazy from ._context import EntityContext
 
 INTERVAL: Final = 10.0
 PURGE_BATCH: Final = 5000

@@ -22,19 +22,14 @@ Rejected:
 - Running the reminder without the dispatcher. Its attempts would not be counted, or be counted twice.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from math import inf, nextafter
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from ._attempts import scheduled_time
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from ._call import Call
-    from ._committer import Turn
-    from ._wakeup import Wakeup
+lazy from ._call import Call
+lazy from ._committer import Turn
+lazy from ._wakeup import Wakeup
 
 MAX_CATCH_UP: Final = 10.0
 """Seconds."""

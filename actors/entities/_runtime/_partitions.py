@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
 
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from ._activation import Activation
-    from ._call import Call
-    from ._context import EntityContext
+lazy from ._activation import Activation
+lazy from ._call import Call
+lazy from ._context import EntityContext
 
 
 @attrs.define(eq=False)

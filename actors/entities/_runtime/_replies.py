@@ -7,22 +7,19 @@ that a new ID needs no read. The filter can only cause a needless read; it never
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 from xxhash import xxh3_64_intdigest
 
 from leases import StoreError
+lazy from actors.entities._stores._protocol import EntityId
 
 from ._loader import Lookup
 from ._wakeup import Wakeup
-
-if TYPE_CHECKING:
-    from actors.entities._stores._protocol import EntityId
-
-    from ._context import EntityContext
-    from ._loader import Loader
-    from ._partitions import Partition
+lazy from ._context import EntityContext
+lazy from ._loader import Loader
+lazy from ._partitions import Partition
 
 LISTING_LIMITS: Final = {8: 256, 64: 2048, 512: 16_384}
 """When to list an entity's request IDs. Each key is a number of reads that the activation has made, and its value is

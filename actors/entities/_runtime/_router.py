@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -18,15 +18,11 @@ from actors.node import DeliveryUnknown, NotDelivered
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._struct import Struct
+lazy from actors._model.core._deadlock import Edge
+lazy from actors.entities._stores._protocol import EntityId
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from actors._model.core._deadlock import Edge
-    from actors.entities._stores._protocol import EntityId
-
-    from ._call import Call, Destination, Result
-    from ._context import EntityContext
+lazy from ._call import Call, Destination, Result
+lazy from ._context import EntityContext
 
 _Timer: TypeAlias = TimerEntry[Callable[[], None]]
 

@@ -1,7 +1,5 @@
 """A reusable event for waking one background task."""
 
-from __future__ import annotations
-
 from typing import final
 
 import trio

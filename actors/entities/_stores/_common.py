@@ -1,15 +1,11 @@
 """Calculations that the backends share."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
 
 from actors.entities._partition_map import CHANNEL_PREFIX
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from ._protocol import EntityId, WriteBatch
+lazy from ._protocol import EntityId, WriteBatch
 
 MESSAGE_COLUMNS: Final = (
     "id, partition, kind, key, message_type, data, due, reminder, every, attempts, error, unfinished, scheduled"

@@ -8,11 +8,10 @@ stays deterministic.
 # `MemoryEntityStore` has no public members, and its client is in this module.
 # pyright: reportPrivateUsage=false
 
-from __future__ import annotations
-
 import sqlite3
+from collections.abc import Callable, Collection, Mapping, Sequence
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 
@@ -20,6 +19,7 @@ from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, EndMessage
 from leases import OutcomeUnknown, ServerError, StoreClosed, StoreUnavailable
 from leases._sql.sqlite._in_memory import MemoryDatabase
 from lifecycle._util._struct import replace
+lazy from lifecycle._util._environment import EntityStoreConnection
 
 from ._common import is_empty
 from ._metadata import SELECT_METADATA, check_metadata, new_metadata_row
@@ -27,13 +27,7 @@ from ._protocol import Owners, StoredMessage, WriteBatch
 from ._sqlite import _queries
 from ._sqlite._operations import SqliteOperations
 from ._sqlite._schema import SCHEMA
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
-    from lifecycle._util._environment import EntityStoreConnection
-
-    from ._protocol import Renewal
+lazy from ._protocol import Renewal
 
 
 @final

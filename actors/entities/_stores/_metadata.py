@@ -1,17 +1,13 @@
 """The format version and partition map that every store keeps with its data."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Sequence
+from typing import Any, Final
 
 from actors._errors import InvalidSetting
 from actors.entities._partition_map import DEFAULT_PARTITIONS, HASH, MAX_PARTITIONS, SEED
 from leases import NewerFormat, NotAStore
 from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 FORMAT: Final = 2
 """Changing a schema requires a new version, a migration and a fixture in tests/formats."""

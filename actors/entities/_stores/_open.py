@@ -1,9 +1,8 @@
 """Open an entity store by URL."""
 
-from __future__ import annotations
-
-from contextlib import asynccontextmanager, closing
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing
+from typing import Final, Literal
 
 from actors._errors import InvalidSetting
 from leases import StoreError, StoreUrlInvalid
@@ -11,17 +10,14 @@ from lifecycle._util._environment import simulated_environment
 from lifecycle._util._parse import backend_of, database_name, normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
+lazy from leases._sql.sqlite._url import SqliteUrl
+lazy from lifecycle._util._environment import Environment
 
 from ._memory import MemoryEntityClient, MemoryEntityStore
 from ._metadata import check_partitions
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from lifecycle._util._environment import Environment
-
-    from ._protocol import EntityStore
+lazy from ._postgres._store import open_postgres
+lazy from ._protocol import EntityStore
+lazy from ._sqlite._store import open_sqlite
 
 _EMBEDDED: Final = "embedded:"
 _EXPECTED: Final = "'sqlite:PATH', 'postgresql://HOST/DATABASE' or 'embedded:'"
@@ -51,11 +47,7 @@ def open_entity_store(
     if (environment := simulated_environment()) is not None:
         return _open_memory(_simulated_client(environment, where), partitions)
     if backend == "sqlite":
-        from ._sqlite._store import open_sqlite
-
         return opening(lambda: open_sqlite(where, partitions), StoreError)
-    from ._postgres._store import open_postgres
-
     return opening(lambda: open_postgres(where, partitions), StoreError)
 
 
@@ -65,8 +57,6 @@ def admin_url(where: str | MemoryEntityStore) -> str | None:
         return None
     if entity_backend_of(where) == "postgres":
         return where
-    from leases._sql.sqlite._url import SqliteUrl
-
     url = SqliteUrl.parse(where)
     return f"sqlite:{url.path}?timeout={url.timeout:f}"
 

@@ -3,29 +3,24 @@
 Keys are bytes in every store, so a prefix is a range of the primary key, whatever the database's collation is.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias, cast
+from typing import Final, TypeAlias, cast
+lazy from sqlite3 import Connection
 
 from leases._sql.postgres._binary import decode_rows
 from leases._sql.postgres._settings import SET_PLANNER
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._struct import Struct
+lazy from actors._jobs.table._blocking import BlockingStore
+lazy from actors._jobs.table._postgres._blocking import BlockingPostgres
+lazy from actors._jobs.table._sqlite._blocking import BlockingSqlite
+lazy from actors._jobs.table._sqlite._transaction import JobTransaction
 
 from ._metadata import SELECT_METADATA, check_metadata
 from ._sqlite._schema import read_metadata
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from sqlite3 import Connection
-
-    from actors._jobs.table._blocking import BlockingStore
-    from actors._jobs.table._postgres._blocking import BlockingPostgres
-    from actors._jobs.table._sqlite._blocking import BlockingSqlite
-    from actors._jobs.table._sqlite._transaction import JobTransaction
 
 Row: TypeAlias = tuple[bytes, int, bytes]
 """An entity's key, and the version and the data of its state."""

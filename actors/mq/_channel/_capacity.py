@@ -13,25 +13,19 @@ Busy producers would still conflict on taken. A producer then raises it by more 
 later puts each change a different key.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
+lazy from random import Random
 
 from leases import Changed, Compare, Delete, KeyValue, Put
+lazy from leases import Action, Answer, Change
 
 from ._keys import DEAD
 from ._records import Total, encode_packed, read
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from random import Random
-
-    from leases import Action, Answer, Change
-
-    from ._keys import ChannelKeys
-    from ._limits import TransactionLimits
-    from ._records import Meta
+lazy from ._keys import ChannelKeys
+lazy from ._limits import TransactionLimits
+lazy from ._records import Meta
 
 WHOLE_CHANNEL: Final = "all"
 """The scope name of a capacity that applies to the whole channel."""

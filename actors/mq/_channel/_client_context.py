@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 import attrs
 
 from actors._store_context import StoreContext
 from actors.mq._job_queues._directory import ChannelDirectory
+lazy from actors.mq._producer._group_commit import GroupCommitter
+lazy from leases import PayloadStore
 
 from ._limits import TransactionLimits
 from ._members import HAS_READY_KEY
-
-if TYPE_CHECKING:
-    from actors.mq._producer._group_commit import GroupCommitter
-    from leases import PayloadStore
-
-    from ._crash_detection import PeerMonitor, ReadyLease
+lazy from ._crash_detection import PeerMonitor, ReadyLease
 
 
 @attrs.frozen(kw_only=True)

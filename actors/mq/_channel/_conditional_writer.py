@@ -1,15 +1,10 @@
 """Conditional transactions that read the conflicting keys only when a conflict is likely."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from leases import CompareFailed, Get
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from leases import Action, Compare, CoordinationStore
+lazy from leases import Action, Compare, CoordinationStore
 
 OMIT_READS_AFTER: Final = 16
 """Consecutive successful commits after which a conflict is considered unlikely."""

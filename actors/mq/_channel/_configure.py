@@ -3,25 +3,19 @@
 Members watch only the member list, so each change of `Meta` also writes a copy to the key `ChannelKeys.settings`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from leases import Compare, CompareFailed, Put
 from lifecycle._util._struct import replace
+lazy from leases import KeyValue
 
 from ._records import encode_json
 from ._retention import plan_migration
 from ._settings import FOREVER
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from leases import KeyValue
-
-    from ._client_context import ClientContext
-    from ._keys import ChannelKeys
-    from ._records import Meta
+lazy from ._client_context import ClientContext
+lazy from ._keys import ChannelKeys
+lazy from ._records import Meta
 
 CAPACITY_UNSET: Final = b"{}"
 """The first value of `ChannelKeys.settings` if a worker created the channel and stated no capacity.

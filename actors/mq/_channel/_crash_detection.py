@@ -9,11 +9,10 @@ client may only be paused, so losing this lease changes routing and nothing else
 which every member already watches, so producers pay nothing for them.
 """
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import asynccontextmanager, suppress
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -21,17 +20,12 @@ from leases import Compare, CompareFailed, LeaseNotFound, LeasesError, Put, Watc
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
+lazy from leases import Change, CoordinationStore, KeyValue, PrefixView
+lazy from leases._sql.sqlite._presence import PresenceLock
 
 from ._records import MemberRecord, read
 from ._retention import revoke_lease
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable
-
-    from leases import Change, CoordinationStore, KeyValue, PrefixView
-    from leases._sql.sqlite._presence import PresenceLock
-
-    from ._membership import ChannelMembership
+lazy from ._membership import ChannelMembership
 
 PROBE_EVERY: Final = 0.25
 """Seconds between the probes of each peer."""

@@ -12,24 +12,19 @@ every join has to withdraw, and then looks at the members and messages again. Th
 retention, because release 0.10.0 completes it instead of withdrawing it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from leases import Compare, LeasesError, Put
 from lifecycle._util._logs import get_logger
 from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._struct import replace
+lazy from leases import KeyValue
 
 from ._records import MemberRecord, Meta, encode_json, read
 from ._retention import finish_migration, plan_migration
 from ._settings import FOREVER, needs_long_leases
-
-if TYPE_CHECKING:
-    from leases import KeyValue
-
-    from ._client_context import ClientContext
-    from ._keys import ChannelKeys
+lazy from ._client_context import ClientContext
+lazy from ._keys import ChannelKeys
 
 RELEASE_WITHIN: Final = 3.0
 """Seconds that a leaving member has to find a channel empty and migrate it to short leases."""

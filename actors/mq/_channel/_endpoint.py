@@ -4,26 +4,20 @@
 close before itself, including those that are still opening.
 """
 
-from __future__ import annotations
-
 import weakref
+from collections.abc import Awaitable, Callable, Generator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Literal, Self, final
+from types import TracebackType
+from typing import Any, Literal, Self, final
 
 import trio
 
 from actors._model.core._internals import cell_of
 from actors._model.stopping._slow_stop import internal_stop
 from actors.mq._errors import ClientClosed, CloseFailed
+lazy from actors._model.core._ref import Ref
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
-    from types import TracebackType
-
-    from actors._model.core._ref import Ref
-
-    from ._engine import EndpointEngine
-
+lazy from ._engine import EndpointEngine
 
 RegistryState = Literal["open", "closing", "closed"]
 

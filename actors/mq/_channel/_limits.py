@@ -1,21 +1,15 @@
 """Transaction and read sizes, derived from the store's limits."""
 
-from __future__ import annotations
-
 import heapq
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
 import attrs
 
 from leases import ServerError
+lazy from leases import CoordinationStore, KeyValue, StoreLimits
 
 from ._keys import PAGE_SIZE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from leases import CoordinationStore, KeyValue, StoreLimits
-
 
 MESSAGE_OVERHEAD: Final = 64
 """Bytes that a batch needs for each message in addition to its body: framing, delivery options, a payload's name."""

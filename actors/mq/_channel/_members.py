@@ -1,20 +1,14 @@
 """A live view of a channel's sub-channels, owners, producers and consumers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable
+from typing import Any, Final
 
 import attrs
 
 from leases import Changed, LeasesError
+lazy from leases import Change, KeyValue, PrefixView
 
 from ._records import MemberRecord, SubChannelRecord, read
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from leases import Change, KeyValue, PrefixView
-
 
 HAS_READY_KEY: Final = "ready-key"
 """The `MemberRecord.presence` of a client whose consumers are ready only while they have a ready key."""

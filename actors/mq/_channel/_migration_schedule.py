@@ -8,9 +8,7 @@ Consumers leave first, each when it has no message in flight. Producers follow o
 consumer that stays busy delays no put. A failed attempt costs a pause, and doubles the time until the next.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -18,10 +16,8 @@ from ._default_retention import has_members
 from ._keys import DEAD
 from ._records import Meta, read
 from ._settings import needs_long_leases
-
-if TYPE_CHECKING:
-    from ._members import ChannelMembers
-    from ._membership import ChannelMembership
+lazy from ._members import ChannelMembers
+lazy from ._membership import ChannelMembership
 
 FIRST_PERIOD: Final = 8.0
 LAST_PERIOD: Final = 4096.0

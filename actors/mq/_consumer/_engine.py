@@ -1,10 +1,9 @@
 """The consumer engine, which connects membership, rebalancing and delivery."""
 
-from __future__ import annotations
-
-from contextlib import nullcontext, suppress
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -16,26 +15,20 @@ from actors.mq._stats._local import consumer_snapshot
 from leases import LeasesError
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._background import running
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from actors.mq._channel._membership import RoleName
+lazy from actors.mq._channel._settings import ChannelSettings
+lazy from actors.mq._stats._local import ConsumerSnapshot
+lazy from leases import PrefixView
+lazy from lifecycle import ShutdownDeadline
 
 from ._maintenance import ChannelMaintenance
 from ._offsets import TAKEN_OVER
 from ._rebalance import Rebalancer
 from ._receiver import MessageReceiver
 from ._work_sharing import WorkSharing
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from contextlib import AbstractAsyncContextManager
-
-    from actors.mq._channel._client_context import ClientContext
-    from actors.mq._channel._membership import RoleName
-    from actors.mq._channel._settings import ChannelSettings
-    from actors.mq._stats._local import ConsumerSnapshot
-    from leases import PrefixView
-    from lifecycle import ShutdownDeadline
-
-    from ._receiver import ConsumerOptions
-    from ._subchannel_reader import SubChannelReader
+lazy from ._receiver import ConsumerOptions
+lazy from ._subchannel_reader import SubChannelReader
 
 FINISH_WITHIN: Final = 2.0
 """Seconds allowed for writing pending settlements when a session ends."""

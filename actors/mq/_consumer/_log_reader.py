@@ -7,11 +7,10 @@ reading its keys a second time.
 The watch hub is not used for logs, because its views keep every value in memory.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -19,19 +18,14 @@ from actors.mq._channel._limits import PrefixScan
 from actors.mq._channel._records import Batch, read, unbundled
 from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
 from lifecycle._util._logs import get_logger
+lazy import leases
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Change, CoordinationStore
 
 from ._prefetch import fetch_payloads
 from ._progress import BatchRecord
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import leases
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Change, CoordinationStore
-
-    from ._backlog import Backlog
-    from ._progress import BacklogPage
+lazy from ._backlog import Backlog
+lazy from ._progress import BacklogPage
 
 PAGE_TIMEOUT: Final = 0.25
 """Seconds that delivery waits for the page that is next in order. After that, other producers' messages go first."""

@@ -1,9 +1,7 @@
 """Maintenance by consumers: clean up after producers, remove surplus sub-channels, evict stalled peers."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -13,15 +11,13 @@ from actors.mq._channel._records import Batch, PayloadRef, SubChannelRecord, enc
 from actors.mq._channel._retention import revoke_retired_lease
 from leases import Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
 from lifecycle._util._logs import get_logger
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from actors.mq._channel._members import ChannelMembers
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Action
 
-if TYPE_CHECKING:
-    from actors.mq._channel._client_context import ClientContext
-    from actors.mq._channel._members import ChannelMembers
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Action
-
-    from ._receiver import MessageReceiver
-    from ._subchannel_reader import SubChannelReader
+lazy from ._receiver import MessageReceiver
+lazy from ._subchannel_reader import SubChannelReader
 
 IDLE_FOR: Final = 30.0
 """Seconds that a surplus sub-channel must be empty before it is closed."""

@@ -4,21 +4,16 @@ Settlements enter commits in order, so the stored state is valid wherever a tran
 applied becomes the beginning of the next one.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
 from actors.mq._channel._records import PayloadRef, Total
+lazy from actors.mq._channel._records import Offsets
 
 from ._progress import BLOCK, ProducerProgress, UnackedMessage
-
-if TYPE_CHECKING:
-    from actors.mq._channel._records import Offsets
-
-    from ._progress import StoredBatch
+lazy from ._progress import StoredBatch
 
 MARK_AHEAD: Final = 256
 """The high-water mark advances by this many messages at a time, so that most deliveries need no write."""

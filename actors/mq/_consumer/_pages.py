@@ -9,23 +9,19 @@ Each other page has a small index entry, or one for each message if delays or pr
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final
 
 import attrs
 
 from actors.mq._channel._records import size_of
+lazy from actors.mq._channel._records import Total
 
 from ._progress import BacklogPage, page_category
 from ._ready_queue import due_time
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from actors.mq._channel._records import Total
-
-    from ._offset_commit import SettlementLog
-    from ._progress import BatchIndex, BatchRecord, ProducerProgress, UnackedMessage
-    from ._ready_queue import ReadyQueue
+lazy from ._offset_commit import SettlementLog
+lazy from ._progress import BatchIndex, BatchRecord, ProducerProgress, UnackedMessage
+lazy from ._ready_queue import ReadyQueue
 
 MAX_SPAN: Final = 256
 MIN_SPAN: Final = 16

@@ -1,8 +1,7 @@
 """Concurrent prefetching of payloads, with delivery in order."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 import attrs
 import trio
@@ -12,17 +11,12 @@ from actors.mq._channel._records import PayloadRef
 from actors.mq._errors import PayloadDamaged
 from actors.mq._payload._codec import Unpacked, unpack
 from leases import LeasesError, NewerFormat, RecordDamaged
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases.payload import Parts
 
 from ._message import Message
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors.mq._channel._membership import ChannelMembership
-    from leases.payload import Parts
-
-    from ._progress import ProducerProgress, UnackedMessage
-    from ._subchannel_reader import SubChannelReader
+lazy from ._progress import ProducerProgress, UnackedMessage
+lazy from ._subchannel_reader import SubChannelReader
 
 MAX_FETCH_BYTES: Final = 1024 * 1024
 """Bytes per fetch, unless one message is larger. Small payloads share a call; large ones are fetched concurrently."""

@@ -3,18 +3,13 @@
 Each producer has one `ProducerQueue` per priority, which is in its `StrideScheduler` at most once. Sans-I/O.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from heapq import heappop, heappush
 from math import inf
-from typing import TYPE_CHECKING
 
 from ._progress import BacklogPage
-
-if TYPE_CHECKING:
-    from ._progress import ProducerProgress, UnackedMessage
+lazy from ._progress import ProducerProgress, UnackedMessage
 
 
 class StrideScheduler:

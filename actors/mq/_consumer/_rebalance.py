@@ -28,13 +28,12 @@ Rejected:
   handled twice. It only gets no further sub-channels.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import trio
@@ -43,17 +42,12 @@ from actors.mq._channel._members import sub_order
 from actors.mq._channel._records import SubChannelRecord, encode_json
 from leases import Compare, CompareFailed, Get, KeyValue, LeasesError, Put, StoreError
 from lifecycle._util._logs import get_logger
+lazy from actors.mq._channel._members import ChannelMembers, SubChannel
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Action, PrefixView
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from actors.mq._channel._members import ChannelMembers, SubChannel
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Action, PrefixView
-
-    from ._receiver import MessageReceiver
-    from ._subchannel_reader import SubChannelReader
-
+lazy from ._receiver import MessageReceiver
+lazy from ._subchannel_reader import SubChannelReader
 
 HANDOVER_WITHIN: Final = 1.0
 """Seconds that a consumer without a sub-channel waits for another to release one, before it creates its own."""

@@ -1,31 +1,25 @@
 """The read and commit loop of one owned sub-channel."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from actors._workers._process import AWAITS_ISOLATION, RUNS_ISOLATED
 from lifecycle._util._background import running
 from lifecycle._util._wall_clock import step_check_interval
+lazy from actors._workers._process import ProcessJobs
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Action, Compare
 
 from ._backlog import Backlog
 from ._log_reader import BatchReader
 from ._offsets import OffsetWriter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._workers._process import ProcessJobs
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Action, Compare
-
-    from ._backlog import BacklogLimits
-    from ._offset_commit import SettlementLog
-    from ._prefetch import Prefetcher
-    from ._progress import UnackedMessage
+lazy from ._backlog import BacklogLimits
+lazy from ._offset_commit import SettlementLog
+lazy from ._prefetch import Prefetcher
+lazy from ._progress import UnackedMessage
 
 WRITE_WITHIN: Final = 0.005
 """Seconds that a settlement may wait, so that many share one transaction."""

@@ -6,21 +6,17 @@ This runs beside the application's tasks, so it also works while they are stuck.
 consumers that keep up cause no writes.
 """
 
-from __future__ import annotations
-
 from math import ceil
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from actors.mq._channel._members import sub_order
 from leases import Delete, LeasesError, Put
+lazy from actors.mq._channel._members import ChannelMembers
+lazy from actors.mq._channel._membership import ChannelMembership
 
-if TYPE_CHECKING:
-    from actors.mq._channel._members import ChannelMembers
-    from actors.mq._channel._membership import ChannelMembership
-
-    from ._receiver import MessageReceiver
+lazy from ._receiver import MessageReceiver
 
 INTERVAL: Final = 0.1
 """A consumer counts as busy if it has not run out of messages for this many seconds."""

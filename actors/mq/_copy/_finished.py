@@ -1,22 +1,17 @@
 """The finished jobs of a copy, whose results a workflow may still read, and those that should have finished."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 import trio
 
 from actors._jobs.table._control import START
 from actors._jobs.table._values import MAX_PAGE_BYTES, WORKER_TTL, WorkerDeclaration
 from lifecycle._util._environment import id_random
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._protocol import JobStore
 
 from ._source import CopyFailed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._protocol import JobStore
 
 _PAGE: Final = 1000
 _BEAT_INTERVAL: Final = 1.0

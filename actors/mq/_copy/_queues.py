@@ -13,10 +13,11 @@ protecting once its finished row is purged.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Sequence
 from hashlib import sha256
 from itertools import count
 from math import isclose
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import msgspec
@@ -29,16 +30,12 @@ from actors.mq._channel._keys import name_key
 from actors.mq._job_queues._conversion import QUEUE_ID_BASE, copy_marker_key
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
 from lifecycle._util._struct import Struct, replace
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord, StoredJob
+lazy from leases import CoordinationStore
 
 from ._finished import copy_finished, end_cancelled
 from ._source import POLL_INTERVAL, CopyFailed
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord, StoredJob
-    from leases import CoordinationStore
 
 _PAGE: Final = 1000
 _PART_JOBS: Final = 20_000

@@ -6,8 +6,9 @@ Id counters are carried over too, so that the target never repeats an id that th
 from __future__ import annotations
 
 import re
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from typing import Final, NamedTuple
 
 import trio
 
@@ -20,18 +21,12 @@ from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_stor
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running
 from lifecycle._util._wall_clock import WallClock
+lazy from leases import CoordinationStore, KeyValue
 
 from ._queues import QueueCopy, SourceQueue, list_queues, plan_queues, read_queues
 from ._source import CopyFailed, Stores, check_stopped, check_unchanged, read_channel
 from ._target import ChannelCopy, find_markers
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore, KeyValue
-
-    from ._source import SourceChannel
+lazy from ._source import SourceChannel
 
 _CLEANUP_TIMEOUT: Final = 10.0
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 import attrs
 import trio
@@ -14,12 +15,9 @@ from actors.mq._errors import ChannelError
 from actors.mq._stats._inspector import ChannelInspector
 from leases import LeaseNotFound
 from lifecycle._util._wall_clock import WallClock
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors.mq._stats._snapshots import ChannelSnapshot
-    from leases import CoordinationStore, KeyValue, PayloadStore
+lazy from actors.mq._stats._snapshots import ChannelSnapshot
+lazy from leases import CoordinationStore, KeyValue, PayloadStore
+lazy from leases._sql.sqlite._presence import hold_presence_lock
 
 _MEMBER_KEYS: Final = tuple(
     f"roster/{kind}/" for kind in ("producers", "consumers", "readers", "ready", "owners", "idle")
@@ -160,8 +158,6 @@ async def _probe_locks(store: CoordinationStore, channels: Sequence[SourceChanne
     scheme, _, path = store.uid.partition(":")
     found: dict[int, bool] = {}
     if scheme == "sqlite":
-        from leases._sql.sqlite._presence import hold_presence_lock
-
         with hold_presence_lock(path) as lock:
             for channel in channels:
                 for item in await _member_keys(store, channel.keys):

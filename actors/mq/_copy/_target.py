@@ -14,9 +14,10 @@ A corrupt batch or offsets record is copied as it is.
 from __future__ import annotations
 
 import re
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import msgspec
@@ -43,16 +44,11 @@ from leases import (
 )
 from lifecycle._util._environment import id_random
 from lifecycle._util._struct import Struct, replace
+lazy from leases import CoordinationStore
+lazy from leases.payload import Parts
 
 from ._source import CopyFailed, is_durable
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-
-    from leases import CoordinationStore
-    from leases.payload import Parts
-
-    from ._source import SourceChannel, Stores
+lazy from ._source import SourceChannel, Stores
 
 _MOVED: Final = re.compile(r"/moved-[^/~]+")
 

@@ -3,10 +3,9 @@
 Each handles the channel first. Jobs move only from there to the table, so it misses none that moves meanwhile.
 """
 
-from __future__ import annotations
-
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -17,16 +16,11 @@ from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated
 from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
 from actors.mq._stats._failed_messages import list_dead_letters
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from actors.mq._stats._failed_messages import FailedMessage
 
 from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, operator_settings, queue_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from actors.mq._channel._client_context import ClientContext
-    from actors.mq._stats._failed_messages import FailedMessage
-
-    from ._directory import Queue
+lazy from ._directory import Queue
 
 _LAST_TOKEN: Final = 2**63 - 1
 

@@ -1,10 +1,9 @@
 """Convert the rows of the job table into snapshots, settings and dead letters. Sans-I/O."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 import msgspec
@@ -17,12 +16,8 @@ from actors.mq._payload._codec import SECRET_HEADER, Unpacked, unpack
 from actors.mq._stats._failed_messages import FailedMessage
 from actors.mq._stats._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot
 from lifecycle._util._struct import replace
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._values import QueueRecord, StoredJob
-    from actors.mq._payload._codec import Scalar
+lazy from actors._jobs.table._values import QueueRecord, StoredJob
+lazy from actors.mq._payload._codec import Scalar
 
 QUEUE_ID_BASE: Final = 10**12
 """Added to a queue's id. No counter of channel ids gets this far, and the sum is exact in JSON."""

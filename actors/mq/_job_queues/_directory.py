@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 
@@ -15,16 +16,12 @@ from actors.mq._channel._settings import ChannelSettings, stated
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from actors.mq._stats._inspector import ChannelInspector
 from leases import NewerFormat, PermissionRefused, RecordDamaged
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord, StoredJob
+lazy from actors.mq._stats._snapshots import ChannelSnapshot
+lazy from leases import CoordinationStore, PayloadStore
 
 from ._conversion import QUEUE_ID_BASE, queue_settings, queue_snapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord, StoredJob
-    from actors.mq._stats._snapshots import ChannelSnapshot
-    from leases import CoordinationStore, PayloadStore
 
 _UNREADABLE: Final = (PermissionRefused, NewerFormat)
 """A client that cannot read the job tables must still be able to use its own channels."""

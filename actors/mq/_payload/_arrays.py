@@ -1,7 +1,5 @@
 """Serialize arrays as a layout and flat bytes, with NumPy if it is imported and `memoryview` otherwise."""
 
-from __future__ import annotations
-
 import importlib
 import math
 import struct
@@ -9,6 +7,8 @@ import sys
 from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
+
+lazy from transport.wire._custom import NOT_STORABLE
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer as Buffer
@@ -95,8 +95,6 @@ def _as_numpy(numpy: Any, value: object) -> Any:
     """Convert a tensor to a NumPy array, without copying if it is in CPU memory."""
     name = type(value).__name__
     if getattr(type(value), "_is_reference", False):
-        from transport.wire._custom import NOT_STORABLE
-
         raise UnsupportedValue(NOT_STORABLE)
     if not hasattr(value, "__dlpack__"):
         raise UnsupportedValue(f"type {name} is not supported here; convert it, or use a field of a typed message")

@@ -1,14 +1,13 @@
 """Serialize and deserialize a message's payload and headers."""
 
-from __future__ import annotations
-
-from collections.abc import Buffer, Mapping
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, cast
+from collections.abc import Buffer, Mapping, Sequence
+from typing import Any, Literal, TypeAlias, cast
 
 import msgspec
 
 from actors.mq._errors import PayloadDamaged, PayloadRefused
 from lifecycle._util._struct import Struct, field
+lazy from transport.wire._values import InvalidValue, builtin_dict
 
 from ._arrays import CorruptPayload, UnsupportedValue, flatten
 from ._entries import (
@@ -32,9 +31,6 @@ from ._entries import (
 )
 from ._typed import ObjectEntry, SerializedObject, TypedMessage, is_message_class, read_object, write_object
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
 FORMAT = 1
 """The payload format of bytes and flat mappings, which every version reads."""
 
@@ -49,7 +45,7 @@ Headers: TypeAlias = Mapping[str, Scalar]
 Payload: TypeAlias = Buffer | Scalar | Mapping[str, object] | list[Any] | tuple[object, ...] | TypedMessage
 """A message body: a bytes-like object, a string, a number, nested data or a typed message; see `Producer.put`."""
 
-Content: TypeAlias = "bytes | dict[str, Any] | Any"
+type Content = bytes | dict[str, Any] | Any
 """A deserialized payload. `Any` stands for format 2, so that code that expects only format 1 passes type checking."""
 
 
@@ -186,8 +182,6 @@ def _write_payload(payload: object, buffers: Buffers) -> tuple[int, object]:
     if isinstance(payload, Mapping):
         values = cast("Mapping[str, object]", payload)
         if cls is not dict:
-            from transport.wire._values import InvalidValue, builtin_dict
-
             try:
                 values = builtin_dict(values)
             except InvalidValue as error:

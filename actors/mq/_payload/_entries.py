@@ -4,8 +4,7 @@ An entry of format 1 is a mapping's value: inline, or a reference to an out-of-b
 whose leaves are None and the entries of format 1.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -15,8 +14,6 @@ from actors.mq._errors import PayloadRefused
 from ._arrays import CorruptPayload, Layout, UnsupportedValue, flatten, restore
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
     from _typeshed import ReadableBuffer as Buffer
 
 PLAIN_HEAD = 12

@@ -3,12 +3,11 @@
 The stored class name is only compared with the classes that the reader supplies. It is never imported or looked up.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import sys
+from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, TypeAlias, cast
+from typing import Any, ClassVar, Final, Protocol, TypeAlias, cast
 
 import attrs
 import msgspec
@@ -16,12 +15,11 @@ import msgspec
 from actors.mq._errors import PayloadDamaged, PayloadRefused
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._struct import Struct
+lazy from transport import wire
+lazy from transport.wire._generics import inferred_kind
+lazy from transport.wire._values import secret_marker
 
 from ._entries import Buffers, put_aside, take
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
 
 MAX_FIELD_BYTES: Final = 1022 * 1024
 """The limit of `transport.wire` for a message's serialized fields. Its first `bytes` field does not count."""
@@ -72,9 +70,6 @@ class _ClassCodec:
     """The serializer of one class. It uses the wire encoding of replies, which needs no per-connection name table."""
 
     def __init__(self, kind: Any) -> None:
-        from transport import wire
-        from transport.wire._values import secret_marker
-
         cls: type[object] = runtime_class(kind) or kind
         self._cls = cls
         self._invalid = (wire.MessageUnfit, wire.MessageRefused)
@@ -149,8 +144,6 @@ def _kind_of(value: object) -> object:
     """Return the type as which to serialize `value`. A producer declares none, so type arguments are inferred."""
     if not getattr(type(value), "__parameters__", ()):
         return type(value)
-    from transport.wire._generics import inferred_kind
-
     try:
         return inferred_kind(value)
     except Exception as error:

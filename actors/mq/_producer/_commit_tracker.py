@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping
+from typing import Final
 
 import attrs
 import trio
@@ -20,16 +21,12 @@ from leases import (
     StoreError,
 )
 from lifecycle._util._struct import replace
+lazy from actors.mq._channel._capacity import CapacityReservation
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Answer
+lazy from leases.payload import Parts
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from actors.mq._channel._capacity import CapacityReservation
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Answer
-    from leases.payload import Parts
-
-    from ._send_buffer import PendingMessage, SendBuffer, WriteBatch
+lazy from ._send_buffer import PendingMessage, SendBuffer, WriteBatch
 
 GONE: Final = "its member lease has expired, or its record was deleted"
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import trio
@@ -20,18 +21,14 @@ from lifecycle._util._background import running
 from lifecycle._util._contents import class_only
 from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._validation import is_integer, is_number
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from actors.mq._channel._settings import ChannelSettings
+lazy from actors.mq._payload._codec import Headers, Packed, Payload
 
 from ._group_commit import GroupCommitter
 from ._send_buffer import PendingMessage, SendBuffer
 from ._sender import MessageSender
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from actors.mq._channel._client_context import ClientContext
-    from actors.mq._channel._membership import ChannelMembership
-    from actors.mq._channel._settings import ChannelSettings
-    from actors.mq._payload._codec import Headers, Packed, Payload
 
 FINISH_WITHIN: Final = 1.0
 """Seconds allowed for resolving a put in flight when the producer closes."""

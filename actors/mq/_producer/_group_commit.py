@@ -3,9 +3,7 @@
 They share one transaction because separate ones would conflict on the capacity keys.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
@@ -25,15 +23,13 @@ from leases import (
     StoreUnavailable,
 )
 from lifecycle._util._backoff import backoff_delay
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Action, Answer
+lazy from leases.payload import Parts
 
-if TYPE_CHECKING:
-    from actors.mq._channel._client_context import ClientContext
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Action, Answer
-    from leases.payload import Parts
-
-    from ._commit_tracker import CommitTracker
-    from ._send_buffer import WriteBatch
+lazy from ._commit_tracker import CommitTracker
+lazy from ._send_buffer import WriteBatch
 
 MIN_CONFLICT_DELAY: Final = 0.01
 MAX_CONFLICT_DELAY: Final = 1.0

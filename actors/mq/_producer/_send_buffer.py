@@ -1,26 +1,21 @@
 """A producer's queue of unsent messages, and the planning of their batches."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Container
+from typing import Final, Literal
 from zlib import crc32
+
+lazy import trio
 
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
 from actors.mq._channel._members import sub_order
 from actors.mq._channel._records import Batch, DeliveryOptions, batch_format, encode_packed
 from leases import Compare, Put
-
-if TYPE_CHECKING:
-    from collections.abc import Container
-
-    import trio
-
-    from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
-    from actors.mq._channel._keys import ChannelKeys
-    from actors.mq._channel._members import ChannelMembers, SubChannel
-    from actors.mq._channel._records import PayloadRef
-    from leases import Action
+lazy from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
+lazy from actors.mq._channel._keys import ChannelKeys
+lazy from actors.mq._channel._members import ChannelMembers, SubChannel
+lazy from actors.mq._channel._records import PayloadRef
+lazy from leases import Action
 
 MAX_MESSAGES: Final = 1024
 """Messages per transaction."""

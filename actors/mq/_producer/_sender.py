@@ -30,25 +30,19 @@ Rejected:
   would not run the code that the other stores use.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted
+lazy from actors.mq._channel._membership import ChannelMembership
+lazy from leases import Change
 
 from ._commit_tracker import CommitTracker
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors.mq._channel._membership import ChannelMembership
-    from leases import Change
-
-    from ._group_commit import GroupCommitter
-    from ._send_buffer import PendingMessage, SendBuffer
+lazy from ._group_commit import GroupCommitter
+lazy from ._send_buffer import PendingMessage, SendBuffer
 
 MAX_WAITING: Final = 65_536
 """Queued messages per producer, beyond which further puts wait."""

@@ -1,21 +1,14 @@
 """Per-channel counters of one client, including its closed producers and consumers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import attrs
 
 from actors._queue_metrics import ChannelCounters
 from lifecycle._metrics._label_limit import LabelLimiter
+lazy from actors.mq._consumer._engine import ConsumerEngine
+lazy from actors.mq._producer._engine import ProducerEngine
 
 from ._local import ProducerSnapshot
-
-if TYPE_CHECKING:
-    from actors.mq._consumer._engine import ConsumerEngine
-    from actors.mq._producer._engine import ProducerEngine
-
-    from ._local import ConsumerSnapshot
+lazy from ._local import ConsumerSnapshot
 
 
 class ClientCounters:

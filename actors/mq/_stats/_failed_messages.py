@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import attrs
 
@@ -16,12 +16,10 @@ from actors.mq._payload._typed import SerializedObject, decode_as
 from leases import LeaseNotFound, NewerFormat, RecordDamaged
 from lifecycle._util._contents import class_only
 from lifecycle._util._error_observers import report_job_read
-
-if TYPE_CHECKING:
-    from actors._jobs.table._values import StoredJob
-    from actors.mq._channel._client_context import ClientContext
-    from leases import KeyValue
-
+lazy from actors._jobs.table._values import StoredJob
+lazy from actors.mq._channel._client_context import ClientContext
+lazy from leases import KeyValue
+lazy from transport.wire._values import MASK, shown_value
 
 MAX_PAGE_BYTES: Final = 16 * 1024 * 1024
 """A page ends with the dead letter that brings its content to this size."""
@@ -57,8 +55,6 @@ class FailedMessage:
 
         For other messages the name is None and the payload comes second. Secrets are masked.
         """
-        from transport.wire._values import MASK, shown_value
-
         payload: Any = self.payload
         if SECRET_HEADER in self.headers and payload.__class__ is dict:
             secrets = str(self.headers[SECRET_HEADER]).split(",")

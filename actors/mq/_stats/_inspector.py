@@ -3,11 +3,10 @@
 A sub-channel's backlog is measured from each producer's first and last batch, so the log is never read in full.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
@@ -19,15 +18,11 @@ from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._consumer._progress import ProducerProgress
 from actors.mq._errors import ChannelNotFound, SettingRefused
 from leases import Compacted
+lazy from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
 
 from ._local import age_of
 from ._revision_reader import LAST, RevisionReader
 from ._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot, OffsetSnapshot, SubChannelSnapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
 
 _CHANNEL_KEY: Final = re.compile(r"(?s)channels/(.*?)/([0-9]{1,19})/((meta|copy|dropped)$|(log|offsets|room|roster)/)")
 

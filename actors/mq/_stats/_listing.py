@@ -1,20 +1,15 @@
 """List channels without opening a client."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
 
 from actors._existing_store import missing_store
 from actors.mq._errors import ChannelNotFound
 from actors.mq._job_queues._directory import ChannelDirectory
 from leases import open_payloads, open_store
 from lifecycle._util._wall_clock import WallClock
+lazy from leases import CoordinationStore, PayloadStore
 
-if TYPE_CHECKING:
-    from leases import CoordinationStore, PayloadStore
-
-    from ._snapshots import ChannelSnapshot
+lazy from ._snapshots import ChannelSnapshot
 
 
 async def channels(

@@ -1,18 +1,13 @@
 """Prometheus metrics for channels. Requires the `metrics` extra."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Iterable, Iterator
+from typing import final
 
 from actors._queue_metrics import ChannelCounters, QueueMetrics, gauges
+lazy from actors.mq._client import ChannelClient
+lazy from lifecycle._metrics._collector import Sample
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from actors.mq._client import ChannelClient
-    from lifecycle._metrics._collector import Sample
-
-    from ._snapshots import ChannelSnapshot
+lazy from ._snapshots import ChannelSnapshot
 
 
 @final

@@ -1,17 +1,13 @@
 """Consistent reads at one store revision."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors.mq._channel._keys import PAGE_SIZE
 from actors.mq._channel._records import Record, read
 from leases import StoreError
+lazy from leases import CoordinationStore, KeyValue, Page
 
 from ._snapshots import DamagedRecord
-
-if TYPE_CHECKING:
-    from leases import CoordinationStore, KeyValue, Page
 
 LAST: Final = "\U0010ffff"
 """Appended to a prefix, this sorts after all keys that have the prefix."""

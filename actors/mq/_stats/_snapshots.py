@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import attrs
 
-if TYPE_CHECKING:
-    from actors.mq._channel._settings import ChannelSettings
-    from leases import PayloadUsage
+lazy from actors.mq._channel._settings import ChannelSettings
+lazy from leases import PayloadUsage
 
 
 @attrs.frozen

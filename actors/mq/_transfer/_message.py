@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 import attrs
 
-if TYPE_CHECKING:
-    from actors.mq._channel._records import DeadLetterInfo
+lazy from actors.mq._channel._records import DeadLetterInfo
 
 
 @attrs.frozen(kw_only=True)

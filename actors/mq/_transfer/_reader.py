@@ -1,9 +1,8 @@
 """Read and settle the messages of a sub-channel without delivering them, including those that are not due."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Sequence
+from typing import Final, final
 
 from actors.mq._channel._keys import DEAD, producer_of
 from actors.mq._channel._limits import PrefixScan, oldest_keys
@@ -14,16 +13,11 @@ from actors.mq._consumer._offsets import OffsetWriter
 from actors.mq._consumer._ready_queue import due_time
 from leases import Get, KeyValue, NewerFormat, RecordDamaged
 from lifecycle._util._logs import get_logger
+lazy from actors.mq._consumer._progress import UnackedMessage
+lazy from leases import Action
 
 from ._message import StoredMessage
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors.mq._consumer._progress import UnackedMessage
-    from leases import Action
-
-    from ._lock import TransferLock
+lazy from ._lock import TransferLock
 
 MAX_PAGE_MESSAGES: Final = 1000
 MAX_PAGE_BYTES: Final = 8 * 1024**2

@@ -1,17 +1,11 @@
 """Find out what a channel has to transfer. All functions raise store errors."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._records import Meta, read
 from actors.mq._channel._settings import settings_of
 from actors.mq._stats._revision_reader import LAST
-
-if TYPE_CHECKING:
-    from actors._store_context import StoreContext
-    from actors.mq._channel._settings import ChannelSettings
+lazy from actors._store_context import StoreContext
+lazy from actors.mq._channel._settings import ChannelSettings
 
 
 async def stored_settings(context: StoreContext, channel: int) -> ChannelSettings | None:

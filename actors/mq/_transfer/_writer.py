@@ -1,9 +1,8 @@
 """Put messages and dead letters into a channel with their history, whatever its capacity."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 from actors.mq._channel._keys import DEAD
@@ -24,15 +23,11 @@ from actors.mq._errors import ChannelNotFound
 from actors.mq._payload._codec import Packed
 from leases import Compare, CompareFailed, Put
 from lifecycle._util._struct import replace
+lazy from leases import Action
+lazy from leases.payload import Parts
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases import Action
-    from leases.payload import Parts
-
-    from ._lock import TransferLock
-    from ._message import StoredMessage
+lazy from ._lock import TransferLock
+lazy from ._message import StoredMessage
 
 _MAX_TEXT: Final = 1000
 

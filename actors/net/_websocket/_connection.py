@@ -1,25 +1,20 @@
 """`WebSocketConnection`: a `Connection` whose frames are WebSocket messages."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
+from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeVar, final
+from typing import Any, Final, TypeVar, final
 
 from actors.net._connection import BYTES_LIKE, Connection, find_client
 from actors.net._server_actor import client_of
 from lifecycle import ContractViolation
 from lifecycle._util._validation import is_integer
 from transport._websocket._frames import BINARY, TEXT, encode
+lazy from actors.net._admission import Handshake
 
 from ._client import WebSocketClient
 from ._handshake import begin_handshake
 from ._origins import allowed_origins
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from actors.net._admission import Handshake
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

@@ -1,11 +1,8 @@
 """Read the request of a WebSocket client, and answer it here if it must not get an actor."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -13,14 +10,12 @@ from actors.net._closing import MAX_SILENCE, linger
 from actors.net._streams import STREAM_ERRORS
 from transport._websocket._handshake import BadRequestError, HealthCheck, RequestParser, refusal
 from transport._websocket._origins import is_allowed
+lazy from actors.net._admission import ClientFactory
+lazy from actors.net._client import ServerParts
+lazy from transport._websocket._handshake import UpgradeRequest
 
 from ._client import WebSocketClient
 from ._origins import how_to_admit
-
-if TYPE_CHECKING:
-    from actors.net._admission import ClientFactory
-    from actors.net._client import ServerParts
-    from transport._websocket._handshake import UpgradeRequest
 
 
 async def begin_handshake(

@@ -1,7 +1,5 @@
 """The `origins` of `listen`: the sites whose pages may connect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import cast
 

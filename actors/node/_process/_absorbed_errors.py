@@ -1,17 +1,14 @@
 """Carry the errors that a child process has absorbed to the test that is running in its parent."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from _tenure.observation import OBSERVATIONS, Observation
 from actors.node._errors import RemoteFailure
 from actors.node._remoting._error_codec import remote_failure
 from lifecycle._util._error_observers import report_caught
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from lifecycle._util._unseen_failures import UnseenFailures
+lazy from actors._model.core._cell import Cell
+lazy from lifecycle._util._allowed_failures import AllowedFailures
+lazy from lifecycle._util._unseen_failures import UnseenFailures
 
 AbsorbedError: TypeAlias = tuple[str, str, str, str]
 """Its place, and the fields of its `RemoteFailure`."""
@@ -23,9 +20,6 @@ def observe_for_parent() -> Observation:
     """Return the observation of a whole child process. The parent applies the test's `unread_failures`."""
 
     def create() -> UnseenFailures:
-        from lifecycle._util._allowed_failures import AllowedFailures
-        from lifecycle._util._unseen_failures import UnseenFailures
-
         return UnseenFailures(AllowedFailures(False, ""), is_in_child=True)
 
     return Observation(create)

@@ -1,14 +1,10 @@
 """The program of an actor's process, which imports Tenure and runs `_main`. It is run by its file path."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from ._main import Setup
+lazy from ._main import Setup
 
 
 def main(link: int, setup: Setup) -> None:

@@ -3,16 +3,12 @@
 Filters and record factories cannot be copied, so the records of a child can lack fields that the parent's format has.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import time
+from collections.abc import Callable
 from string import Template
-from typing import TYPE_CHECKING, Any, Final, TypedDict, final
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Any, Final, TypedDict, final
 
 MISSING: Final = "-"
 """What is shown for a field that a record lacks, or whose value does not fit its format."""

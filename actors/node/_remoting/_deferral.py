@@ -6,15 +6,11 @@ node, and then each would wait for the other until the deadline. So once a reque
 the ordinary errors.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._session import PeerSession
+lazy from ._session import PeerSession
 
 _SLOW_REPLY: Final = 1.0
 _MAX_HELD: Final = 10_000

@@ -1,8 +1,6 @@
 """Admit links, assign them to sessions, and handle disconnects and reconnects."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import msgspec
@@ -18,17 +16,14 @@ from transport.link._links import Links
 from transport.link._outbox import Lane
 from transport.link._settings import Identity
 from transport.wire import Refused
+lazy from actors.node._cluster import Cluster
+lazy from actors.node._settings import NodeSettings
+lazy from transport.link._link import Link
+lazy from transport.link._settings import Peer
 
 from ._error_codec import pack
 from ._session import PeerSession, close_reason
-
-if TYPE_CHECKING:
-    from actors.node._cluster import Cluster
-    from actors.node._settings import NodeSettings
-    from transport.link._link import Link
-    from transport.link._settings import Peer
-
-    from ._local_node import LocalNode
+lazy from ._local_node import LocalNode
 
 _log = get_logger("tenure.actors.node")
 

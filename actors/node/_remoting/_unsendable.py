@@ -1,16 +1,10 @@
 """Report a tell that was accepted, and then could not be copied to or from another process."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from actors._model.core._recovery import recovery_of
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors.node._errors import NotSerializable
+lazy from actors._model.core._cell import Cell
+lazy from actors.node._errors import NotSerializable
 
 _log = get_logger("tenure.actors.node")
 

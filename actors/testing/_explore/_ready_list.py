@@ -5,22 +5,18 @@ once. `ReadyList` replaces that generator. It leaves one task in the batch and r
 virtual clock from advancing while any task is runnable.
 """
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING, Any, final
+from collections.abc import Collection, MutableSequence
+from typing import Any, final
+
+lazy from trio.lowlevel import Task
 
 from actors._model.core._current import CURRENT
 from actors._model.core._runner._task import run as run_actor
 from actors.testing._locations import task_location
 from lifecycle._util._trio_internals import require_internals
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, MutableSequence
-
-    from trio.lowlevel import Task
-
-    from ._run_queue import RunQueue
+lazy from ._run_queue import RunQueue
 
 MAIN = "test"
 """The name of the task that runs the test itself."""

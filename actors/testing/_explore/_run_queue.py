@@ -7,14 +7,10 @@ which changes a task's rank from a given step onward. The empty schedule is FIFO
 The explorer alternates between the random strategies, because they find different bugs.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Iterable, Mapping
 from random import Random
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias, final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+from typing import NamedTuple, Protocol, TypeAlias, final
 
 Move: TypeAlias = tuple[str, int, int]
 """A tuple of task name, step number and new rank."""

@@ -1,22 +1,16 @@
 """Enumerate or sample the disk images that a power loss at one instant could leave."""
 
-from __future__ import annotations
-
 import math
 import random
+from collections.abc import Iterator
 from itertools import chain, combinations, product
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 
 from ._memory_files import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from ._disk import Disk, Entries, FileVersions
-
+lazy from ._disk import Disk, Entries, FileVersions
 
 _MAX_ENUMERATED_CHANGES: Final = 10  # with more unsynced name changes, `count` returns an upper bound
 

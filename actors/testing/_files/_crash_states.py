@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TypeAlias, final
 
 import attrs
 
+lazy from lifecycle import FileLayer
+
 from ._crash_point import CrashPoint
 from ._memory_files import MemoryFiles, Synced
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
-    from lifecycle import FileLayer
-
-    from ._disk import Disk
-    from ._memory_files import Change
+lazy from ._disk import Disk
+lazy from ._memory_files import Change
 
 
 @attrs.frozen

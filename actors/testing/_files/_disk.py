@@ -3,21 +3,14 @@
 It receives the changes of a `MemoryFiles` in order, and reports what could currently be on disk.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 import attrs
 
 from ._memory_files import ModeSet, NameChanged, Synced, Wrote
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from ._memory_files import Change
-
+lazy from ._memory_files import Change
 
 Entries = dict[int, dict[str, int]]  # directory inode -> name -> inode
 

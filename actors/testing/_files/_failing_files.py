@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import errno as _errno
 import os
-from typing import TYPE_CHECKING, Literal, final
+from collections.abc import Callable, Collection
+from types import TracebackType
+from typing import Literal, Self, final
+lazy from pathlib import Path
 
 import attrs
 
@@ -12,15 +15,7 @@ from actors import InvalidSetting
 from lifecycle import LocalFiles
 from lifecycle._util._callables import check_synchronous
 from lifecycle._util._error_observers import report_outage
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-    from pathlib import Path
-    from types import TracebackType
-    from typing import Self
-
-    from lifecycle import FileData, FileLayer, FileStatus, OpenFile
-
+lazy from lifecycle import FileData, FileLayer, FileStatus, OpenFile
 
 FileOperation = Literal[
     "create",

@@ -9,20 +9,16 @@ import errno
 import os
 import posixpath
 import threading
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from types import TracebackType
+from typing import Final, Self, TypeAlias
 
 import attrs
 
 from lifecycle import FileStatus
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextlib import AbstractContextManager
-    from types import TracebackType
-    from typing import Self
-
-    from lifecycle import FileData, FileKind, OpenFile
+lazy from lifecycle import FileData, FileKind, OpenFile
 
 ROOT: Final = 0
 

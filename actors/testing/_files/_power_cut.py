@@ -1,30 +1,22 @@
 """Crash consistency testing: record file operations, then check recovery from every possible power loss."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, cast, final
+from typing import Final, Literal, cast, final
 
 import attrs
 
 from actors import InvalidSetting
 from actors.testing._errors import PowerCutFailed
 from lifecycle._util._callables import check_synchronous
+lazy from lifecycle import FileLayer
 
 from ._crash_states import Acknowledged, Begun, Called, CutState, CutStates
 from ._disk import Disk
 from ._memory_files import MemoryFiles
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from lifecycle import FileLayer
-
-    from ._crash_states import Event
-    from ._memory_files import Change
-
+lazy from ._crash_states import Event
+lazy from ._memory_files import Change
 
 type CutRule[T] = Literal["latest", "log"] | Callable[[CutState, T], object]
 """The rule for a correct recovery: *latest*, *log* or a predicate. See `PowerCut.check`."""

@@ -1,22 +1,17 @@
 """The disk of a simulated host, with the durability model of `PowerCut`."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from random import Random
 
 from actors.testing._files._crash_point import CrashPoint
 from actors.testing._files._disk import Disk
 from actors.testing._files._memory_files import MemoryFiles
 from lifecycle._util._environment import simulated_environment
+lazy from actors.testing._files._memory_files import Change
 
 from ._process import Process
-
-if TYPE_CHECKING:
-    from random import Random
-
-    from actors.testing._files._memory_files import Change
 
 BLOCK: Final = 512
 

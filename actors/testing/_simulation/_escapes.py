@@ -4,14 +4,13 @@ These calls work, but they are not subject to virtual time or faults, so the run
 but threads, however they were imported or wrapped.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import warnings
 from functools import cache
 from traceback import walk_stack
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from types import FrameType
+from typing import Any, Final, NamedTuple
 
 from actors.testing._source import KIT
 from lifecycle._util._environment import simulated_environment
@@ -19,9 +18,6 @@ from lifecycle._util._frames import caller_frame
 from lifecycle._util._tracebacks import TENURE, is_library, module_of, package_of
 
 from ._process import Process
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 FILE: Final = "a real file"
 SOCKET: Final = "a real socket"

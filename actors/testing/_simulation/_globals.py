@@ -4,23 +4,19 @@ Importing the application again for each process would be too slow for thousands
 classes. So for the duration of `run_simulation`, each such object becomes a proxy for a copy of its initial state.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 from collections import OrderedDict, deque
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from functools import wraps
 from types import FunctionType, MethodType
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._tracebacks import TENURE
 
 from ._process import Process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 _SINGLE_USE: Final = frozenset({"MetadataTargets", "MetadataWriter", "Node", "Schedule"})
 """The classes whose instances only one process can use. Others, such as `MemoryStore`, may be shared on purpose."""

@@ -1,12 +1,11 @@
 """A simulated machine that runs one program."""
 
-from __future__ import annotations
-
 import signal
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import copy_context
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final, Literal, final
+from typing import Final, Literal, final
 
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -18,17 +17,12 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import RANDOM_SKEW_LAG
+lazy from lifecycle import FileLayer
 
 from ._disk import HostDisk
 from ._process import Process
 from ._unwinding import unwinding_errors
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from lifecycle import FileLayer
-
-    from ._world import World
+lazy from ._world import World
 
 RESTART_DELAY: Final = 1.0
 

@@ -3,16 +3,12 @@
 Consecutive operations are microseconds apart, so a fault at a random time almost never falls between two of them.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 
 @attrs.define(eq=False)

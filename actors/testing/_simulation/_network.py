@@ -1,16 +1,12 @@
 """Reachability, latency and ordered packet delivery between hosts."""
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
+lazy from random import Random
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
-
-    from ._io_points import IoPoints
-    from ._scheduler import VirtualClock
+lazy from ._io_points import IoPoints
+lazy from ._scheduler import VirtualClock
 
 STORE: Final = "store"
 """The name of all store servers in partitions."""

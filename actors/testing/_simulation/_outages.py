@@ -1,7 +1,5 @@
 """The errors that the faults of a simulation cause in a correct program."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import trio

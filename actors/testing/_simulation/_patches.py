@@ -5,18 +5,17 @@ threads of a host. The standard library itself keeps the real `time.monotonic` a
 them with real waits, as in `subprocess` and `asyncio`.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import os
 import random
 import sys
 import threading
 import time
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager
 from functools import reduce
 from types import BuiltinFunctionType, FunctionType, LazyImportType, ModuleType
-from typing import TYPE_CHECKING, Any, Final, NoReturn, final
+from typing import Any, Final, NoReturn, final
 
 from actors._errors import extra_missing
 from actors.testing._source import KIT
@@ -35,9 +34,6 @@ from ._escapes import FILE, SOCKET, THREAD, current_stack, install_audit_hook, i
 from ._globals import copied_per_process, needs_copies
 from ._process import Process
 from ._threads import ReplyQueue, current_thread, start_simulated_thread
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 UPTIME: Final = 100_000.0
 """The reading of `time.monotonic` at which a run starts."""

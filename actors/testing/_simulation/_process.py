@@ -1,25 +1,20 @@
 """One run of a host's program: the `Environment` of its tasks."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NoReturn, final
+from typing import Any, Final, NoReturn, final
+lazy from random import Random
 
 import outcome
 import trio
 
+lazy from leases import MemoryClient, StoreLimits
+lazy from lifecycle import FileLayer
+
 from ._threads import ProcessStopped, current_thread
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Generator
-    from random import Random
-
-    from leases import MemoryClient, StoreLimits
-    from lifecycle import FileLayer
-
-    from ._stores import Connection, EntityConnection
-    from ._world import World
+lazy from ._stores import Connection, EntityConnection
+lazy from ._world import World
 
 EPOCH: Final = 1_893_456_000.0
 """The wall-clock time at which a run starts: 2030-01-01 00:00 UTC."""

@@ -1,7 +1,5 @@
 """The implementation of the `simulation` fixture."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from typing import Any

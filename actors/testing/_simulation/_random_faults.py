@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, final, get_args
+from typing import Final, Literal, TypeAlias, final, get_args
+lazy from random import Random
 
 import attrs
 import trio
 
 from ._network import STORE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from random import Random
-
-    from ._host import SimulatedHost
-    from ._simulation import Simulation
-    from ._world import World
+lazy from ._host import SimulatedHost
+lazy from ._simulation import Simulation
+lazy from ._world import World
 
 FaultKind: TypeAlias = Literal[
     "partition", "one_way_partition", "latency", "reset", "crash", "kill", "pause", "clock_skew", "store_outage",

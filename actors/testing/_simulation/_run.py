@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 import random
 import warnings
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import ExitStack
 from contextvars import Context
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, final
+from typing import Final, NamedTuple, NoReturn, final
 
 import trio
 
@@ -24,6 +25,8 @@ from lifecycle._util._allowed_failures import UnreadFailures, allowed_failures
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
+lazy from lifecycle._util._allowed_failures import AllowedFailures
+lazy from lifecycle._util._unseen_failures import UnseenFailures
 
 from ._disk import HostDisk
 from ._outages import OUTAGE_ERRORS
@@ -33,14 +36,7 @@ from ._scheduler import Scheduler
 from ._simulation import Simulation
 from ._trace import SimulationFailed, SimulationTrace
 from ._world import TimelineHandler, World
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable
-
-    from lifecycle._util._allowed_failures import AllowedFailures
-    from lifecycle._util._unseen_failures import UnseenFailures
-
-    from ._escapes import Escape
+lazy from ._escapes import Escape
 
 MAX_REDUCTION_RUNS: Final = 100
 

@@ -26,28 +26,23 @@ Rejected:
       others until they catch up.
 """
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import random
 import struct
+from collections.abc import Callable, MutableSequence
 from heapq import heappop, heappush
 from itertools import count
 from math import inf
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, final, get_args
+from typing import Any, Final, Literal, TypeAlias, final, get_args
 
 import trio
 
 from actors.testing._scheduler import COLLECT_EVERY
 from lifecycle._util._environment import ENVIRONMENT, simulated_environment
 from lifecycle._util._trio_internals import require_internals
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, MutableSequence
-
-    from lifecycle._util._environment import Environment
+lazy from lifecycle._util._environment import Environment
 
 Reason: TypeAlias = Literal["down", "paused", "blocked"]
 

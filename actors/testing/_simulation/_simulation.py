@@ -1,11 +1,9 @@
 """The object through which a test starts hosts and injects faults."""
 
-from __future__ import annotations
-
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from datetime import timedelta
 from itertools import combinations, count, permutations, product
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 import trio
 from trio.testing import wait_all_tasks_blocked
@@ -18,13 +16,8 @@ from lifecycle._util._validation import is_number
 from ._host import SimulatedHost
 from ._network import SERVERS, STORE
 from ._random_faults import DEFAULT_KINDS, KINDS, FaultInjector, draw_faults
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._random_faults import FaultKind
-    from ._world import World
-
+lazy from ._random_faults import FaultKind
+lazy from ._world import World
 
 _RESERVED: Final = ("", STORE, *SERVERS, TEST, "localhost")
 

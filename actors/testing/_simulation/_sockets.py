@@ -1,23 +1,18 @@
 """Simulated IPv4 TCP sockets and host names, installed through Trio's socket factory and resolver."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import trio
 
 from ._network import Route
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._network import Network
+lazy from ._network import Network
 
 WINDOW: Final = 256 * 1024
 """Unread bytes at which a sender blocks."""

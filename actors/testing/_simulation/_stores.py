@@ -1,8 +1,8 @@
 """In-memory stores behind the simulated network."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final, final
+from collections.abc import Callable
+from typing import Any, Final, final
+lazy from random import Random
 
 import attrs
 import outcome
@@ -10,18 +10,12 @@ import trio
 
 from leases import MemoryStore, StoreLimits
 from lifecycle._util._parse import backend_of, database_name, normalize_url
+lazy from leases import MemoryClient
+lazy from leases.etcd import ETCD_LIMITS
 
 from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
 from ._process import EPOCH
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
-
-    from leases import MemoryClient
-
-    from ._network import Network
-
+lazy from ._network import Network
 
 REQUEST_TIMEOUT: Final = 5.0
 """Seconds until a request or watch fails after a lost packet."""
@@ -53,8 +47,6 @@ class Stores:
         elif backend == "postgres":
             server, limits = POSTGRESQL, limits or StoreLimits(max_key=2048)
         else:
-            from leases.etcd import ETCD_LIMITS
-
             server, limits = STORE, limits or ETCD_LIMITS
         key, stored = (server, path, payloads), limits
         if payloads or server != STORE:  # SQLite and PostgreSQL have a built-in payload store.

@@ -8,15 +8,14 @@ A wait for a lock, queue or socket cannot be intercepted, and may depend on a ta
 the process goes idle for that reason, the threads continue in real time and the run is reported as having escaped.
 """
 
-from __future__ import annotations
-
 import threading
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import outcome
 import trio
@@ -25,11 +24,7 @@ from trio.lowlevel import start_thread_soon
 from actors.testing._source import holds_lock
 from lifecycle._util._error_observers import report_caught
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._process import Process
-
+lazy from ._process import Process
 
 THREAD_DELAY: Final = (0.0001, 0.005)
 """The range of seconds before a blocking call runs, and again before its caller sees the result."""

@@ -1,17 +1,13 @@
 """The result of a simulated run, and the report of a failed one."""
 
-from __future__ import annotations
-
 import os
 import sys
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Mapping
+from typing import Final, final
 
 import attrs
 
 from lifecycle._util._error_classes import exported_from
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 SHOWN_EVENTS: Final = 60
 

@@ -5,22 +5,18 @@ suspended tasks first. An exception that a frame holds outside its variables is 
 `with` or `except`. The source then tells whether the frame is handling it, and whether a caller will.
 """
 
-from __future__ import annotations
-
 import ast
 import gc
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from types import FrameType
+from typing import Any
+
+lazy import trio
 
 from actors.testing._source import enclosing_statements, evaluate
 from lifecycle import leaves
 from lifecycle._util._exceptions import split_cancelled
 from lifecycle._util._tracebacks import is_library
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from types import FrameType
-
-    import trio
 
 
 def unwinding_errors(task: trio.lowlevel.Task, callers: tuple[FrameType, ...] = ()) -> Iterator[tuple[Exception, bool]]:

@@ -1,13 +1,12 @@
 """The state of one simulated run: its shared infrastructure, timeline and processes."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections import deque
+from collections.abc import Collection, Generator
 from contextlib import contextmanager
 from random import Random
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -21,11 +20,7 @@ from ._network import Network
 from ._process import Process
 from ._sockets import Sockets
 from ._stores import Stores
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Generator
-
-    from ._scheduler import Scheduler, VirtualClock
+lazy from ._scheduler import Scheduler, VirtualClock
 
 MAX_EVENTS: Final = 1000
 

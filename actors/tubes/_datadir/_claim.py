@@ -1,12 +1,12 @@
 """Failover on shared storage: a distributed lock gives the data directory to one server at a time."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from pathlib import Path
 
 import attrs
 import trio
@@ -17,18 +17,12 @@ from lifecycle._util._background import running
 from lifecycle._util._durations import to_optional_whole_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._thread_limit import on_thread_limit
+lazy from actors.tubes._settings import TubeSettings
+lazy from leases import HeldClaim, Leases
 
 from ._directory import inspect_directory, open_directory
 from ._fence import Fence, FencedFiles
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from pathlib import Path
-
-    from actors.tubes._settings import TubeSettings
-    from leases import HeldClaim, Leases
-
-    from ._topology import Topology
+lazy from ._topology import Topology
 
 FENCE_REFRESH_INTERVAL: Final = 0.2
 """Seconds between updates of the fence from the lease's remaining time."""

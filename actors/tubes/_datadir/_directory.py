@@ -8,8 +8,10 @@ ids                the high-water mark of job IDs; written last, so it also mark
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, contextmanager
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from pathlib import Path
 
 import attrs
 
@@ -25,18 +27,13 @@ from actors.tubes._errors import (
 from lifecycle import DirectoryInUse, LifecycleError, lock_directory, persist, sweep_temporaries
 from lifecycle._files._persist import ensure_directory
 from lifecycle._files._sweep import LOCK_NAME, read_holder
+lazy from lifecycle import DirectoryLock, FileLayer
 
 from ._fence import FencedFiles
 from ._file_header import check_label, label_of
 from ._ids_file import FIRST_ID, IdsFile, create_ids, read_ids
 from ._topology import Topology, new_topology
 from ._topology_file import MAX_TOPOLOGY_SIZE, decode_topology, encode_topology
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-    from pathlib import Path
-
-    from lifecycle import DirectoryLock, FileLayer
 
 TOPOLOGY: Final = "topology.json"
 SLOTS: Final = "slots"

@@ -1,18 +1,12 @@
 """Fencing for shared storage: a server that has lost its claim must not modify the data directory."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, Self, final
+lazy from pathlib import Path
 
 from actors.tubes._errors import DirectoryLost
 from lifecycle import LocalFiles
-
-if TYPE_CHECKING:
-    from pathlib import Path
-    from typing import Self
-
-    from lifecycle import FileData, FileLayer, FileStatus, OpenFile
+lazy from lifecycle import FileData, FileLayer, FileStatus, OpenFile
 
 # On macOS, which has no CLOCK_BOOTTIME, CLOCK_MONOTONIC keeps running during sleep.
 _CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)

@@ -1,16 +1,12 @@
 """Labels that tie a metadata file to its cluster, topology and slot."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from pathlib import Path
 
 from actors.tubes._errors import directory_damaged, topology_differs
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from ._topology import Topology
+lazy from ._topology import Topology
 
 _LABEL: Final = re.compile(rb"cluster ([0-9a-f]{32})\ntopology ([0-9a-f]{64})\n(?:slot ([0-9]{1,5})\n)?")
 

@@ -1,9 +1,8 @@
 """Server-wide sequences: consecutive job IDs from 1, and the creation order of tubes."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from itertools import count
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -11,13 +10,9 @@ from actors.tubes._errors import JobIdsExhausted
 from lifecycle import LifecycleError
 from lifecycle._util._logs import get_logger
 from lifecycle._util._recovery_log import RecoveryLog
+lazy from lifecycle import RunBlocking
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle import RunBlocking
-
-    from ._ids_file import IdsFile
+lazy from ._ids_file import IdsFile
 
 ID_BLOCK_SIZE: Final = 1000
 """IDs reserved per block, unless a batch needs more. A crash skips at most one block."""

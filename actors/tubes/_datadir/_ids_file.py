@@ -5,23 +5,17 @@ loss can corrupt at most one copy. The other then holds the old or the new mark;
 old mark is issued until the new one is durable. The second copy also protects against a bad sector.
 """
 
-from __future__ import annotations
-
 from threading import Lock
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from pathlib import Path
 
 from actors.tubes._errors import directory_damaged, format_too_new
 from lifecycle import EnvelopeCorrupt, FormatTooNew, persist, seal_envelope
 from lifecycle._files._envelope import open_envelope
+lazy from lifecycle import FileLayer
 
 from ._file_header import check_label, label_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from lifecycle import FileLayer
-
-    from ._topology import Topology
+lazy from ._topology import Topology
 
 PAGE: Final = 4096
 FIRST_ID: Final = 1

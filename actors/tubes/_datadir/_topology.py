@@ -1,7 +1,5 @@
 """Sharding of tubes into slots. The slot is a pure function of the tube name, so no per-tube state is needed."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final, final
 

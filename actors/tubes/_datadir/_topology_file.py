@@ -1,19 +1,15 @@
 """Encoding and strict validation of `topology.json`."""
 
-from __future__ import annotations
-
 import json
 import re
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
+lazy from pathlib import Path
 
 from actors.tubes._errors import TopologyRefused, TubesError, format_too_new, topology_differs
 from lifecycle._util._text import printable
 from lifecycle._util._validation import is_integer
 
 from ._topology import HASH, SEED, TOPOLOGY_FORMAT, Topology
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 MAX_TOPOLOGY_SIZE: Final = 2**20
 """Maximum file size in bytes, which is enough for the largest map."""

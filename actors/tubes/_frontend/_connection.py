@@ -1,23 +1,19 @@
 """Client connections: raw sockets in a `Poller`, and an adapter for any Trio stream."""
 
-from __future__ import annotations
-
 import socket
 import sys
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import Final, Protocol, final
 
 import trio
 from trio.lowlevel import ParkingLot
 
+lazy from actors.tubes._datadir._fence import Fence
+
 from ._poller import BROKEN, HANGUP, READABLE, WRITABLE
-
-if TYPE_CHECKING:
-    from actors.tubes._datadir._fence import Fence
-
-    from ._poller import Poller
-    from ._session_task import SessionTask
+lazy from ._poller import Poller
+lazy from ._session_task import SessionTask
 
 READ_SIZE: Final = 64 * 1024
 MAX_READ_SIZE: Final = 1024 * 1024

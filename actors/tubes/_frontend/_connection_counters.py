@@ -1,8 +1,7 @@
 """Connection and command counters for `stats`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final, get_args
+from collections.abc import Iterable
+from typing import Final, final, get_args
 
 from transport._beanstalk import (
     Bury,
@@ -30,9 +29,6 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 COUNTED: Final[dict[str, type[object]]] = {
     "cmd-put": Put, "cmd-peek": Peek, "cmd-peek-ready": PeekReady, "cmd-peek-delayed": PeekDelayed,

@@ -1,27 +1,22 @@
 """The loop that runs all sessions of a frontend."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Final, TypeAlias, final
+lazy import socket
 
 import trio
 from trio.lowlevel import ParkingLot, checkpoint, wait_readable
 
 from actors._model.core._timer_queue import TimerQueue
+lazy from actors._model.core._timer_queue import TimerEntry
+lazy from actors.tubes._owner._channel import OwnerChannel
 
 from ._poller import Poller
 from ._session_task import CloseConnection
+lazy from ._session_task import SessionTask, WaitReason
 
 if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable, Sequence
-
-    from actors._model.core._timer_queue import TimerEntry
-    from actors.tubes._owner._channel import OwnerChannel
-
-    from ._session_task import SessionTask, WaitReason
-
     Timeout: TypeAlias = tuple[SessionTask, WaitReason]
 
 TIME_SLICE: Final = 0.002

@@ -1,11 +1,11 @@
 """The frontend actor, which accepts and serves connections."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import ClassVar, Final
+lazy import socket
 
 import attrs
 import trio
@@ -23,13 +23,8 @@ from ._connection import SocketConnection, StreamConnection
 from ._dispatcher import Dispatcher
 from ._session import Session
 from ._session_task import SessionTask
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Sequence
-
-    from ._poller import Poller
-    from ._server_state import ServerState
+lazy from ._poller import Poller
+lazy from ._server_state import ServerState
 
 RETRY_INTERVAL: Final = 1.0
 """Seconds between attempts on a listener that keeps failing."""

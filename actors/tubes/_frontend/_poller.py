@@ -1,15 +1,11 @@
 """Readiness of many sockets through one descriptor, so that Trio wakes one task for all of them."""
 
-from __future__ import annotations
-
 import select
 import selectors
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
 
 from trio.lowlevel import notify_closing
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 # The values are those of epoll.
 READABLE: Final = 0x1

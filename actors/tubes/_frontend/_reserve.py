@@ -8,7 +8,7 @@ other offered jobs.
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import attrs
 import trio
@@ -24,16 +24,14 @@ from actors.tubes._owner._messages import (
     Served,
 )
 from transport._beanstalk import ReserveWithTimeout
+lazy from actors.tubes._owner._messages import JobRank, SessionEvent
+lazy from transport._beanstalk import Command
 
-if TYPE_CHECKING:
-    from actors.tubes._owner._messages import JobRank, SessionEvent
-    from transport._beanstalk import Command
-
-    from ._connection import ClientConnection
-    from ._connection_counters import ConnectionCounters
-    from ._owner_client import OwnerClient
-    from ._router import CommandRouter
-    from ._session_task import SessionTask, Steps
+lazy from ._connection import ClientConnection
+lazy from ._connection_counters import ConnectionCounters
+lazy from ._owner_client import OwnerClient
+lazy from ._router import CommandRouter
+lazy from ._session_task import SessionTask, Steps
 
 
 def deadline_of(command: Command) -> float:

@@ -1,8 +1,7 @@
 """Sans-I/O routing of a session's commands to slots."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable, Sequence
+from typing import Final, final
 
 from actors.tubes._job_store._tube import DEFAULT
 from transport._beanstalk import (
@@ -28,12 +27,7 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from transport._beanstalk import Command
-
+lazy from transport._beanstalk import Command
 
 USED_TUBE_COMMANDS: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
 JOB_COMMANDS: Final[frozenset[type[object]]] = frozenset(

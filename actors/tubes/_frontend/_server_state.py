@@ -1,25 +1,19 @@
 """State that all sessions of a server share."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
-from typing import TYPE_CHECKING, ClassVar
+from collections.abc import Callable
+from typing import ClassVar
 
 import trio
 
 from lifecycle._util._environment import id_random
+lazy from actors.tubes._owner._channel import OwnerChannel
+lazy from actors.tubes._owner._messages import SessionRef
+lazy from actors.tubes._settings import TubeSettings
 
 from ._connection_counters import ConnectionCounters
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors.tubes._owner._channel import OwnerChannel
-    from actors.tubes._owner._messages import SessionRef
-    from actors.tubes._settings import TubeSettings
-
-    from ._router import CommandRouter
+lazy from ._router import CommandRouter
 
 
 class ServerState:

@@ -1,9 +1,8 @@
 """A session: the protocol logic of one connection."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
@@ -26,21 +25,16 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
+lazy from actors.tubes._owner._messages import OwnerReply
+lazy from transport._beanstalk import Command
 
 from ._owner_client import OutcomeUnknown, OwnerClient, list_tubes, server_stats
 from ._reserve import ReserveCoordinator, deadline_of
 from ._router import BLOCKING_RESERVES, JOB_COMMANDS, OWNER_COMMANDS, CommandRouter
 from ._session_task import CloseConnection
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors.tubes._owner._messages import OwnerReply
-    from transport._beanstalk import Command
-
-    from ._connection import ClientConnection
-    from ._server_state import ServerState
-    from ._session_task import SessionTask, Steps
+lazy from ._connection import ClientConnection
+lazy from ._server_state import ServerState
+lazy from ._session_task import SessionTask, Steps
 
 MAX_BATCH_SIZE: Final = 256
 """Maximum commands per request to an owner."""

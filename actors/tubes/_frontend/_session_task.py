@@ -4,19 +4,14 @@ A Trio task switch costs more than executing a command, so a session is a genera
 waits for and is resumed with the result. Read `yield from` as `await`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from math import inf
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 from actors.tubes._owner._messages import OwnerLost
+lazy from actors.tubes._owner._messages import SessionEvent
 
-if TYPE_CHECKING:
-    from actors.tubes._owner._messages import SessionEvent
-
-    from ._dispatcher import Dispatcher
-
+lazy from ._dispatcher import Dispatcher
 
 WaitReason: TypeAlias = Literal["input", "output", "reply", "event"]
 """The reason that a session is suspended.

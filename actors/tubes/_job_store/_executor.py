@@ -1,8 +1,7 @@
 """Execution of client commands against a job store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final, final
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, final
 
 from actors.tubes import _replies as protocol
 from transport._beanstalk import (
@@ -29,17 +28,12 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
+lazy from transport._beanstalk import Command
 
 from ._large_kick import KICK_STEP
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from transport._beanstalk import Command
-
-    from ._job import Job
-    from ._store import TubeStore
-    from ._tube import ClientState, Tube
+lazy from ._job import Job
+lazy from ._store import TubeStore
+lazy from ._tube import ClientState, Tube
 
 MAX_REPLY_BYTES: Final = 256 * 1024
 """Total reply bytes after which the rest of a batch is deferred."""

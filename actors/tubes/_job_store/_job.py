@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from lifecycle._util._struct import Struct
 
-if TYPE_CHECKING:
-    from ._tube import Tube
+lazy from ._tube import Tube
 
 JobState = Literal["ready", "offered", "reserved", "delayed", "buried"]
 """An *offered* job is ready, but held for a client that waits on several owners and may decline it."""

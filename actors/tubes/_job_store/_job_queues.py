@@ -1,18 +1,13 @@
 """The index of jobs, their state transitions, waiting clients and timeouts: the sans-I/O base of `TubeStore`."""
 
-from __future__ import annotations
-
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from heapq import heapify, heappop, heappush
 from itertools import chain, count, takewhile
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from ._job import ID_BITS, ID_MASK, URGENT, Job, rank
 from ._tube import ClientState, Tube
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 SHARDS: Final = 61
 """A prime, so that the IDs of one shard still differ in their low bits, by which a dict hashes them."""

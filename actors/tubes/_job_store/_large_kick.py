@@ -1,14 +1,11 @@
 """A kick that runs in steps, so that the owner can serve other clients in between."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from actors.tubes import _replies as protocol
 
-if TYPE_CHECKING:
-    from ._store import TubeStore
-    from ._tube import Tube
+lazy from ._store import TubeStore
+lazy from ._tube import Tube
 
 KICK_STEP: Final = 1000
 """The most jobs that are kicked without yielding to the event loop."""

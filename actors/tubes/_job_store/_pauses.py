@@ -1,15 +1,11 @@
 """Pause state that survives owner restarts. As in beanstalkd, it does not survive a restart of the server."""
 
-from __future__ import annotations
-
 import hashlib
 import time
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from pathlib import Path
 
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 _log = get_logger("tenure.tubes")
 

@@ -1,18 +1,13 @@
 """Job snapshots, recovered from a log or from a crashed owner."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from operator import attrgetter
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from lifecycle._util._struct import Struct, asdict
 
 from ._job import Job
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from ._tube import Tube
+lazy from ._tube import Tube
 
 SavedState = Literal["ready", "delayed", "buried"]
 """Reserved and offered jobs are saved as ready."""

@@ -4,22 +4,18 @@ States and ordering follow beanstalkd 1.13. A client gets the job with the lowes
 across all its watched tubes. A requeued job therefore regains its original position.
 """
 
-from __future__ import annotations
+from typing import Literal, Protocol, final
 
-from typing import TYPE_CHECKING, Literal, Protocol, final
+lazy from actors.tubes._datadir._ids import IdSequences
+lazy from actors.tubes._limits import JobMemory
 
 from ._job import ID_MASK, Job, rank
 from ._job_queues import JobQueues
 from ._pauses import Pauses
 from ._saved_job import restored
 from ._tube import Tube
-
-if TYPE_CHECKING:
-    from actors.tubes._datadir._ids import IdSequences
-    from actors.tubes._limits import JobMemory
-
-    from ._saved_job import SavedJob
-    from ._tube import ClientState
+lazy from ._saved_job import SavedJob
+lazy from ._tube import ClientState
 
 
 class Journal(Protocol):

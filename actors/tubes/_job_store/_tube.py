@@ -1,18 +1,13 @@
 """Per-tube and per-client state of a job store, and the priority queue that orders a tube's jobs."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import OrderedDict
+from collections.abc import Iterator
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from ._job import Job
-
+lazy from ._job import Job
 
 MAX_CHUNK: Final = 512
 """The number of entries above which a chunk is split."""

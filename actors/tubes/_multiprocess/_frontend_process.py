@@ -1,13 +1,11 @@
 """A frontend process, which runs sessions and holds no tubes."""
 
-from __future__ import annotations
-
 import atexit
 import signal
 import socket
 import time
 from math import ceil
-from typing import TYPE_CHECKING, ClassVar, Final, cast, final
+from typing import ClassVar, Final, cast, final
 
 import attrs
 import trio
@@ -21,15 +19,13 @@ from actors._supervision._backoff import Backoff
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
 from actors.tubes._limits import connection_limit
+lazy from actors.tubes._frontend._connection_counters import ConnectionCounters
+lazy from actors.tubes._frontend._router import CommandRouter
+lazy from actors.tubes._owner._messages import SessionRef
 
 from ._owner_proxy import OwnerProxy
 from ._shared_memory import DRAINED, DRAINING, SharedConnectionCounters, SharedCounters
 from ._worker_config import WorkerConfig
-
-if TYPE_CHECKING:
-    from actors.tubes._frontend._connection_counters import ConnectionCounters
-    from actors.tubes._frontend._router import CommandRouter
-    from actors.tubes._owner._messages import SessionRef
 
 LISTENERS: Final = "listeners"
 """The name of the Unix socket over which the main process passes its listeners to frontends."""

@@ -3,10 +3,9 @@
 Frames are encoded in MessagePack. Numbers take the place of sessions.
 """
 
-from __future__ import annotations
-
 import socket
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Callable
+from typing import Final, final
 
 import msgspec
 import trio
@@ -14,9 +13,6 @@ from trio.lowlevel import Abort, notify_closing, reschedule, wait_readable, wait
 
 from actors.tubes._owner._messages import Offered, OwnerReply, OwnerRequest, Served
 from lifecycle._util._struct import Struct
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 READ_SIZE: Final = 1 << 16
 SIZE: Final = 4

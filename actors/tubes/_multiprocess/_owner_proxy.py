@@ -1,11 +1,9 @@
 """A frontend's proxy for an owner in another process."""
 
-from __future__ import annotations
-
 import socket
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 import trio
 
@@ -21,15 +19,12 @@ from actors.tubes._owner._messages import (
     StopUsing,
 )
 from transport._beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
+lazy from actors.tubes._frontend._router import CommandRouter
+lazy from actors.tubes._owner._messages import Envelope, OwnerRequest, SessionRef
 
 from ._ipc_connection import IpcConnection, RequestFrame, pack, unpack_response
 from ._worker_config import owner_name
-
-if TYPE_CHECKING:
-    from actors.tubes._frontend._router import CommandRouter
-    from actors.tubes._owner._messages import Envelope, OwnerRequest, SessionRef
-
-    from ._worker_config import WorkerConfig
+lazy from ._worker_config import WorkerConfig
 
 IDEMPOTENT_COMMANDS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
 """Commands that change no job, and so are safe to retry."""

@@ -1,14 +1,14 @@
 """The main process of the multiprocess server."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil
 import tempfile
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import socket
 
 import attrs
 import trio
@@ -31,21 +31,16 @@ from actors.tubes._wal._blocking import run_to_completion
 from lifecycle import LifecycleError
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
+lazy from actors._model.core._ref import Ref
+lazy from actors._model.core._reply import DeferredReply
+lazy from actors.tubes._datadir._directory import DataDirectory
+lazy from actors.tubes._datadir._ids_file import IdsFile
+lazy from lifecycle import RunBlocking
 
 from ._frontend_process import LISTENERS, FrontendProcess, Settle, serve_listeners
 from ._owner_process import OwnerProcess
 from ._shared_memory import DRAINED, DRAINING, END, FAILING, NEEDED, NEXT, TUBE, UNLIMITED, SharedCounters
 from ._worker_config import WorkerConfig, frontend_name, owner_name
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Sequence
-
-    from actors._model.core._ref import Ref
-    from actors._model.core._reply import DeferredReply
-    from actors.tubes._datadir._directory import DataDirectory
-    from actors.tubes._datadir._ids_file import IdsFile
-    from lifecycle import RunBlocking
 
 SHUTDOWN_CALLS: Final = 2
 

@@ -4,14 +4,14 @@ A file lock serializes ID allocation. A killed process cannot leave inconsistent
 and each update is a single 64-bit write.
 """
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import os
 from array import array
 from collections import Counter, deque
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterable
+from typing import Final, final
+lazy from pathlib import Path
 
 import trio
 
@@ -20,10 +20,6 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from actors.tubes._errors import JobIdsExhausted
 from actors.tubes._frontend._connection_counters import COUNTED
 from transport._beanstalk import Put, RefusedPut
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
 
 UNLIMITED: Final = 2**64 - 1
 

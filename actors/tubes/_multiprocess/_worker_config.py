@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import os
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import attrs
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors.tubes._datadir._topology import Topology
-    from actors.tubes._settings import TubeSettings
+lazy from actors.tubes._datadir._topology import Topology
+lazy from actors.tubes._settings import TubeSettings
 
 
 @attrs.frozen

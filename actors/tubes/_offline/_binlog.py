@@ -10,7 +10,8 @@ from __future__ import annotations
 import re
 from itertools import pairwise
 from struct import Struct
-from typing import TYPE_CHECKING, Final, Literal, final
+from typing import Final, Literal, final
+lazy from pathlib import Path
 
 import attrs
 
@@ -18,12 +19,8 @@ from actors.tubes._errors import import_refused
 from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
 from transport._beanstalk import LONGEST_NAME, is_tube_name
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors.tubes._job_store._saved_job import SavedState
-    from lifecycle import FileLayer
+lazy from actors.tubes._job_store._saved_job import SavedState
+lazy from lifecycle import FileLayer
 
 FORMAT: Final = 7
 

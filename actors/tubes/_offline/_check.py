@@ -8,7 +8,8 @@ Each record's checksum is seeded with its file's salt, so a byte-by-byte scan ca
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from pathlib import Path
 
 import attrs
 from xxhash import xxh3_64_intdigest
@@ -36,16 +37,12 @@ from actors.tubes._wal._records import (
 )
 from actors.tubes._wal._replay import Replay, read_log
 from actors.tubes._wal._settings import LogLabel
+lazy from actors.tubes._datadir._topology import Topology
+lazy from actors.tubes._job_store._saved_job import SavedJob
+lazy from actors.tubes._wal._reader import Record
+lazy from lifecycle import FileLayer, OpenFile
 
 from ._binlog import Damage
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors.tubes._datadir._topology import Topology
-    from actors.tubes._job_store._saved_job import SavedJob
-    from actors.tubes._wal._reader import Record
-    from lifecycle import FileLayer, OpenFile
 
 _MARK_HEAD: Final = MARK_SIZE.to_bytes(4, "little") + bytes([MARK])
 

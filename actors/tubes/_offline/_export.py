@@ -6,10 +6,11 @@ timestamp, the counters of `stats-job`, and `body` in base64. `due` is a Unix ti
 burial order for a buried job. `due` and the counters may be omitted when 0.
 """
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterator
 from contextlib import closing
-from typing import TYPE_CHECKING, Annotated, Final, TypeAlias
+from typing import Annotated, Final, TypeAlias
+lazy from io import BufferedReader
+lazy from pathlib import Path
 
 import msgspec
 
@@ -19,11 +20,6 @@ from lifecycle._util._json_lines import HEADER_BYTES, LineReader, LineRefused
 from lifecycle._util._struct import asdict
 from lifecycle._util._text import printable
 from transport._beanstalk import is_tube_name
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-    from io import BufferedReader
-    from pathlib import Path
 
 EXPORT_FORMAT: Final = 1
 CHUNK_SIZE: Final = 1 << 20

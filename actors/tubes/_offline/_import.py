@@ -1,9 +1,9 @@
 """Import of an export file or a beanstalkd binlog into a new data directory."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from pathlib import Path
 
 import trio
 
@@ -15,20 +15,14 @@ from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
 from lifecycle import LocalFiles, leaves
 from lifecycle._files._persist import ensure_directory
+lazy from actors.tubes._datadir._topology import Topology
+lazy from actors.tubes._job_store._job import Job
+lazy from actors.tubes._job_store._saved_job import SavedJob
+lazy from actors.tubes._wal._log import SlotLog
+lazy from lifecycle import FileLayer
 
 from ._binlog import Source, read_beanstalkd
 from ._export import decode_export
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from actors.tubes._datadir._topology import Topology
-    from actors.tubes._job_store._job import Job
-    from actors.tubes._job_store._saved_job import SavedJob
-    from actors.tubes._wal._log import SlotLog
-    from lifecycle import FileLayer
-
 
 CLOSE_TIMEOUT: Final = 10.0
 """Timeout in seconds for closing a failed log."""

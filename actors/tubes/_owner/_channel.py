@@ -1,23 +1,18 @@
 """The request queue from a frontend to one owner."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import TYPE_CHECKING, final
+from typing import final
 
 import trio
 from trio.lowlevel import ParkingLot
 
 from actors._errors import ActorCrashed, ActorStopped
 from actors._model.core._inline import try_ask_inline
+lazy from actors._model.core._ref import Ref
 
 from ._messages import Batch, GetStats, OwnerReply
-
-if TYPE_CHECKING:
-    from actors._model.core._ref import Ref
-
-    from ._messages import Envelope, SessionEvent, SessionRef
+lazy from ._messages import Envelope, SessionEvent, SessionRef
 
 
 class OwnerChannel(ABC):

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from pathlib import Path
 
 import attrs
 import trio
@@ -16,22 +18,18 @@ from actors.tubes._wal._blocking import run_to_completion
 from actors.tubes._wal._settings import LogLabel
 from actors.tubes._wal._stalls import DiskStalls
 from lifecycle._util._environment import wall_time
+lazy from actors.tubes._datadir._ids import IdSequences
+lazy from actors.tubes._datadir._topology import Topology
+lazy from actors.tubes._job_store._saved_job import SavedJob
+lazy from actors.tubes._job_store._store import TubeStore
+lazy from actors.tubes._job_store._tube import ClientState
+lazy from actors.tubes._limits import JobMemory
+lazy from actors.tubes._wal._log import SlotLog
+lazy from actors.tubes._wal._open import open_log
+lazy from actors.tubes._wal._settings import LogSettings
+lazy from lifecycle import DirectoryLock, FileLayer, RunBlocking
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
-
-    from actors.tubes._datadir._ids import IdSequences
-    from actors.tubes._datadir._topology import Topology
-    from actors.tubes._job_store._saved_job import SavedJob
-    from actors.tubes._job_store._store import TubeStore
-    from actors.tubes._job_store._tube import ClientState
-    from actors.tubes._limits import JobMemory
-    from actors.tubes._wal._log import SlotLog
-    from actors.tubes._wal._settings import LogSettings
-    from lifecycle import DirectoryLock, FileLayer, RunBlocking
-
-    from ._messages import SessionRef
+lazy from ._messages import SessionRef
 
 
 @final
@@ -48,8 +46,6 @@ class LogLocation:
 
     async def open(self, run_blocking: RunBlocking) -> tuple[SlotLog, list[SavedJob]]:
         """Open the log and return it with the recovered jobs. Raises `TubesError`."""
-        from actors.tubes._wal._open import open_log
-
         topology, number = self._topology, self._number
         if self._lock is None:
             self._lock = await run_to_completion(run_blocking, partial(lock_slot, self._files, self._path, number))

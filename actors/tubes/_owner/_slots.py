@@ -1,9 +1,7 @@
 """The slots of a single-process server, with their shared data directory and ID sequences."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from actors.tubes._datadir._directory import open_directory
 from actors.tubes._datadir._fence import local_files
@@ -17,13 +15,11 @@ from actors.tubes._wal._stalls import DiskStalls
 from lifecycle import LeaseExpired
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
+lazy from actors.tubes._datadir._directory import DataDirectory
+lazy from actors.tubes._settings import TubeSettings
+lazy from lifecycle import ServiceContext
 
 from ._slot import LogLocation, Slot
-
-if TYPE_CHECKING:
-    from actors.tubes._datadir._directory import DataDirectory
-    from actors.tubes._settings import TubeSettings
-    from lifecycle import ServiceContext
 
 SHUTDOWN_CALLS: Final = 2
 

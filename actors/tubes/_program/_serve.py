@@ -1,14 +1,14 @@
 """Run the tube server as a standalone process, with signal handling and failover."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os
 import signal
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
+lazy import socket
 
 import trio
 
@@ -22,15 +22,12 @@ from lifecycle import leaves
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
 from lifecycle._util._logs import get_logger
+lazy from actors.tubes._listen import Arrivals
+lazy from actors.tubes._multiprocess._server import TubeProcesses
+lazy from actors.tubes._settings import TubeSettings
+lazy from leases import LeasesError
 
 if TYPE_CHECKING:
-    import socket
-    from collections.abc import AsyncIterator, Callable, Sequence
-
-    from actors.tubes._listen import Arrivals
-    from actors.tubes._multiprocess._server import TubeProcesses
-    from actors.tubes._settings import TubeSettings
-
     ServerFactory: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
     Signals: TypeAlias = AsyncIterator[int]
 
@@ -57,8 +54,6 @@ def serve(
 
     def make(settings: TubeSettings) -> TubeServer | TubeProcesses:
         if frontends is not None:
-            from actors.tubes._multiprocess._server import TubeProcesses
-
             return TubeProcesses(settings, listeners, frontends=frontends)
         return TubeServer(settings, listeners=listeners, arrivals=arrivals.times, frontend=StandaloneFrontend)
 
@@ -76,8 +71,6 @@ def serve(
 
 
 def _fail(error: BaseException, status: int) -> int:
-    from leases import LeasesError
-
     return fail("tubes", str(error) if isinstance(error, (TubesError, LeasesError)) else repr(error), status)
 
 

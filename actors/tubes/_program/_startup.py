@@ -6,22 +6,25 @@ directory is validated first, so a server that cannot start never accepts connec
 Test suites of clients wait only 0.1 s for the socket, so `test_startup_imports.py` limits what is imported before it.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
+lazy import argparse
+lazy import logging
+lazy import pwd
+lazy import socket
+lazy from importlib.util import find_spec
+lazy from pathlib import Path
+lazy from typing import Any, NoReturn
 
 from actors._command_errors import fail
 from actors.tubes._listen import BACKLOG, Arrivals, close, inherited, listen
+lazy from actors.tubes._datadir._directory import check_can_open, inspect_directory
+lazy from actors.tubes._errors import TubesError
+lazy from actors.tubes._settings import TubeSettings
+lazy from lifecycle import LocalFiles
 
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    import argparse
-    import socket
-    from typing import Any, NoReturn
-
-    from actors.tubes._settings import TubeSettings
+lazy from ._serve import serve
 
 MIN_FILE_SIZE, MAX_FILE_SIZE, MAX_JOB_SIZE = 2**16, 2**31, 2**30
 
@@ -69,10 +72,6 @@ def _clamp_options(options: argparse.Namespace) -> None:
 
 
 def _serve(options: argparse.Namespace, listeners: list[socket.socket], arrivals: Arrivals) -> NoReturn:
-    import logging
-
-    from ._serve import serve
-
     verbose: int = options.verbose
     levels = (logging.WARNING, logging.INFO, logging.DEBUG)
     logging.basicConfig(level=levels[min(verbose, 2)], format="%(asctime)s %(levelname)s %(message)s")
@@ -94,12 +93,6 @@ def _is_empty_directory(path: str) -> bool:
 
 def _check_directory(options: argparse.Namespace) -> int:
     """Validate the data directory without modifying its data. Return an exit status."""
-    from pathlib import Path
-
-    from actors.tubes._datadir._directory import check_can_open, inspect_directory
-    from actors.tubes._errors import TubesError
-    from lifecycle import LocalFiles
-
     try:  # no trial lock for a standby, which waits, or before -u, where root would own the lock file
         check = check_can_open if options.claim_in is None and options.user is None else inspect_directory
         check(LocalFiles(), Path(options.directory), options.slots)
@@ -109,10 +102,6 @@ def _check_directory(options: argparse.Namespace) -> int:
 
 
 def _settings(options: argparse.Namespace) -> TubeSettings:
-    from pathlib import Path
-
-    from actors.tubes._settings import TubeSettings
-
     sync: Any = options.sync / 1000 if options.sync else "always"
     return TubeSettings(
         slots=options.slots,
@@ -130,9 +119,6 @@ def _settings(options: argparse.Namespace) -> TubeSettings:
 
 def _drop_privileges(user: str) -> str | None:
     """Drop privileges to a user and its primary group. Returns the reason if the server cannot run as that user."""
-    import pwd
-    from importlib.util import find_spec
-
     # Python imports modules on demand, so an unreadable installation would fail at an arbitrary later moment.
     specs = [find_spec(name) for name in ("actors", "leases", "lifecycle", "transport", "trio", "json")]
     try:

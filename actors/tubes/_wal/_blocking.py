@@ -1,19 +1,13 @@
 """Blocking calls that are never abandoned, so that no thread still uses a file after its caller has moved on."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 import outcome
 import trio
 
 from lifecycle import LaneFull, LaneQueueTimedOut, LaneTaskTimedOut, LifecycleError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle import RunBlocking
-
+lazy from lifecycle import RunBlocking
 
 POLL_INTERVAL: Final = 0.01
 """Seconds between checks on a slow call, and between attempts to submit one."""

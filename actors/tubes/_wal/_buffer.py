@@ -4,13 +4,14 @@ Disk space is preallocated in whole segments. Enough of it stays reserved to del
 and to compact the oldest segment. Workers can therefore empty the queue on a full disk.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from xxhash import xxh3_64_intdigest
+
+lazy from actors.tubes._job_store._job import Job
 
 from ._files import Chunk
 from ._records import (
@@ -34,14 +35,8 @@ from ._records import (
     pack_new,
     pack_sum,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors.tubes._job_store._job import Job
-
-    from ._files import LogFile
-    from ._replay import Replay
+lazy from ._files import LogFile
+lazy from ._replay import Replay
 
 RESERVED_PER_JOB: Final = DELETE_SIZE + CHANGE_SIZE
 """Bytes reserved per job for one change and its deletion."""

@@ -5,23 +5,19 @@ from __future__ import annotations
 import errno
 import re
 from array import array
+from collections.abc import MutableSequence, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from pathlib import Path
 
 import attrs
 
 from lifecycle._util._environment import id_random
 from lifecycle._util._logs import get_logger
+lazy from lifecycle import FileLayer, OpenFile
 
 from ._records import END_SIZE, FLOOR_SIZE, HEADER_SIZE, LogHeader
-
-if TYPE_CHECKING:
-    from collections.abc import MutableSequence, Sequence
-    from pathlib import Path
-
-    from lifecycle import FileLayer, OpenFile
-
-    from ._settings import LogLabel
+lazy from ._settings import LogLabel
 
 _log = get_logger("tenure.tubes")
 

@@ -29,34 +29,27 @@ Rejected:
     - Abandoning a write on cancellation. The thread could then write into a file that a restarted owner has reopened.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Mapping
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import attrs
 import trio
 
 from actors.tubes._errors import LogFailed
 from lifecycle import LifecycleError
+lazy from actors.tubes._job_store._job import Job
+lazy from lifecycle import RunBlocking
 
 from ._blocking import run_to_completion
 from ._buffer import WalBuffer
 from ._files import sync_file, write_chunks
 from ._segments import Compactor, SegmentManager
 from ._stalls import DiskStalls
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from actors.tubes._job_store._job import Job
-    from lifecycle import RunBlocking
-
-    from ._files import LogDirectory, LogFile
-    from ._replay import RecoveredLog
-    from ._settings import LogSettings
-
+lazy from ._files import LogDirectory, LogFile
+lazy from ._replay import RecoveredLog
+lazy from ._settings import LogSettings
 
 MAX_DIRECT_WRITE: Final = 64 * 1024
 """The size in bytes of the largest group that is written in the Trio thread."""

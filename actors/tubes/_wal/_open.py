@@ -25,32 +25,26 @@ Rejected:
       longer considers dirty. Replay reads them, but a second fsync does not write them.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterator
+from typing import Final
+lazy from pathlib import Path
 
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._errors import LogFailed
 from actors.tubes._job_store._saved_job import in_order
 from lifecycle._files._persist import create_temporary
 from lifecycle._util._logs import get_logger
+lazy from actors.tubes._job_store._saved_job import SavedJob
+lazy from lifecycle import FileLayer, OpenFile
 
 from ._files import LogDirectory
 from ._log import SlotLog
 from ._reader import CHUNK_SIZE
 from ._records import LogHeader
 from ._replay import Replay, read_log
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    from actors.tubes._job_store._saved_job import SavedJob
-    from lifecycle import FileLayer, OpenFile
-
-    from ._files import LogFile
-    from ._replay import RecoveredLog
-    from ._settings import LogLabel, LogSettings
+lazy from ._files import LogFile
+lazy from ._replay import RecoveredLog
+lazy from ._settings import LogLabel, LogSettings
 
 _log: Final = get_logger("tenure.tubes")
 

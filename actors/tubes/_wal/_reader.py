@@ -1,12 +1,12 @@
 """Reading and validation of one log segment. Blocking and read-only."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from collections.abc import Iterator
+from typing import Final, TypeAlias, final
 
 from xxhash import xxh3_64_intdigest
 
 from actors.tubes._errors import LogDamaged, foreign_log, format_too_new
+lazy from lifecycle import OpenFile
 
 from ._records import (
     END,
@@ -26,13 +26,7 @@ from ._records import (
     unpack_head,
     unpack_sum,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lifecycle import OpenFile
-
-    from ._settings import LogLabel
+lazy from ._settings import LogLabel
 
 CHUNK_SIZE: Final = 1 << 18
 """Bytes per read."""

@@ -8,19 +8,16 @@ checksum. Records follow until an `END` record or zeros. Each record is:
 The salt is random, so neither a job body nor leftover data from an older file can pass for a record.
 """
 
-from __future__ import annotations
-
 from struct import Struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 from xxhash import xxh3_64_intdigest
 
-from ._settings import LogLabel
+lazy from actors.tubes._job_store._job import Job
+lazy from actors.tubes._job_store._saved_job import SavedState
 
-if TYPE_CHECKING:
-    from actors.tubes._job_store._job import Job
-    from actors.tubes._job_store._saved_job import SavedState
+from ._settings import LogLabel
 
 LOG_FORMAT: Final = 1
 """The format of the files that this version writes, and the newest that it reads."""

@@ -1,15 +1,16 @@
 """Log replay, which rebuilds the jobs from their records. Blocking and read-only."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import lru_cache
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from pathlib import Path
 
 import attrs
 
 from actors.tubes._errors import LogDamaged, TubesError, foreign_log
 from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
+lazy from lifecycle import OpenFile
 
 from ._files import LogFile
 from ._reader import CHUNK_SIZE, SegmentReader, open_header
@@ -28,15 +29,8 @@ from ._records import (
     unpack_id,
     unpack_job,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from lifecycle import OpenFile
-
-    from ._files import LogDirectory
-    from ._reader import Record
+lazy from ._files import LogDirectory
+lazy from ._reader import Record
 
 
 @lru_cache(maxsize=1024)

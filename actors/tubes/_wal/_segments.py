@@ -3,27 +3,21 @@
 Compaction copies live jobs from the oldest segment to the newest, so that the oldest can be deleted.
 """
 
-from __future__ import annotations
-
 from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from lifecycle._util._logs import get_logger
 from lifecycle._util._recovery_log import RecoveryLog
+lazy from actors.tubes._job_store._job import Job
+lazy from lifecycle import RunBlocking
 
 from ._records import JOB_SIZE, SEGMENT_OVERHEAD
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from actors.tubes._job_store._job import Job
-    from lifecycle import RunBlocking
-
-    from ._buffer import WalBuffer
-    from ._files import LogDirectory, LogFile
+lazy from ._buffer import WalBuffer
+lazy from ._files import LogDirectory, LogFile
 
 MAX_STEP_JOBS: Final = 2000
 MAX_STEP_BYTES: Final = 512 * 1024

@@ -1,12 +1,10 @@
 """The settings and identity of a log."""
 
-from __future__ import annotations
-
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import attrs
 
-SyncPolicy: TypeAlias = "Literal['always', 'never'] | float"
+type SyncPolicy = Literal["always", "never"] | float
 """The fsync policy: before every reply, never, or within this many seconds of a write."""
 
 

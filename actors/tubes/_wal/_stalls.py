@@ -13,17 +13,13 @@ Rejected:
     - A fixed grace period alone. The next slow write could use it up before the input is read.
 """
 
-from __future__ import annotations
-
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from pathlib import Path
 
 import trio
 
 from lifecycle._util._rate_limited_log import RateLimitedLog
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SLOW_WRITE: Final = 0.01
 """Seconds above which a direct write counts as slow."""

@@ -1,7 +1,5 @@
 """Tests that each ask an actor once, on the virtual clock. The variable `TESTS` has their number."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

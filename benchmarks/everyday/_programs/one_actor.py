@@ -1,7 +1,5 @@
 """Ask one actor once."""
 
-from __future__ import annotations
-
 from actors import Actor, Call, System, method, run
 
 

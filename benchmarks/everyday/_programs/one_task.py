@@ -1,7 +1,5 @@
 """Await one asyncio task."""
 
-from __future__ import annotations
-
 import asyncio
 
 

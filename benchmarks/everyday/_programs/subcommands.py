@@ -1,7 +1,5 @@
 """A command line with about as many subcommands as `tenure` has."""
 
-from __future__ import annotations
-
 from argparse import ArgumentParser
 
 if __name__ == "__main__":

@@ -1,7 +1,5 @@
 """The tests of `actor_tests.py`, with a Trio task and two channels in place of the actor."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The app and its schedule. Without a URL, it uses Django's database."""
 
-from __future__ import annotations
-
 from actors.app import App
 
 from .models import Order

@@ -1,7 +1,5 @@
 """Settings for development. The database is PostgreSQL if `PGDATABASE` is set."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

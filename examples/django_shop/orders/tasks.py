@@ -1,7 +1,5 @@
 """A task, written against Django's own API."""
 
-from __future__ import annotations
-
 from django.tasks import task
 
 from .models import Order

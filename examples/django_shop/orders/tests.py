@@ -1,7 +1,5 @@
 """Run with `python manage.py test`. No worker is needed."""
 
-from __future__ import annotations
-
 from django.test import TestCase
 
 from .jobs import app

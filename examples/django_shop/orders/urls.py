@@ -1,7 +1,5 @@
 """The view that places an order."""
 
-from __future__ import annotations
-
 from django.db import connection, transaction
 from django.http import HttpRequest, JsonResponse
 from django.urls import path

@@ -1,14 +1,10 @@
 """PostgreSQL's binary format for the column types of the stores, and for arrays of them."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from psycopg.pq.abc import PGresult
+lazy from psycopg.pq.abc import PGresult
 
 _BYTEA, _BIGINT, _TEXT, _DOUBLE = 17, 20, 25, 701  # type OIDs
 _NULL: Final = b"\xff\xff\xff\xff"

@@ -9,36 +9,29 @@ Design: Callers stand in a line, and the first `MAX_CONNECTIONS` each use a conn
 connections are lists that change in single operations, so there is no lock that a fork or a signal could find held.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import threading
 import time
+from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import psycopg
 import trio
+lazy from psycopg.pq.abc import PGresult
 
 from leases._errors import StoreUnavailable
 
 from ._connection import Waits, poll_socket
 from ._pool import CANCEL_GRACE, MAX_CONNECTIONS, ConnectionPool, SharedConnections
 from ._settings import lock_timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Sequence
-
-    from psycopg.pq.abc import PGresult
-
-    from ._connection import Connection
-    from ._pool import CallKind
-
+lazy from ._connection import Connection
+lazy from ._pool import CallKind
 
 _MIN_TIMEOUT: Final = 1.0
 """Seconds that a statement gets, even if the caller's deadline is closer."""

@@ -1,20 +1,20 @@
 """Find the primary among the servers of a URL, and log in."""
 
-from __future__ import annotations
-
 import ctypes
 import re
 import select
 import socket
 import sys
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from functools import cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import psycopg
 import trio
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
+lazy from psycopg.pq.abc import PGconn, PGresult
 
 from leases._errors import NotAStore, StoreUnavailable, StoreUrlInvalid
 from lifecycle._util._thread_limit import on_thread_limit
@@ -22,13 +22,7 @@ from lifecycle._util._thread_limit import on_thread_limit
 from ._connection import Connection, StatementTimedOut, Waits, poll_until_connected
 from ._error_mapping import NOT_POSTGRES, READ_ONLY, StatementFailed, connect_error
 from ._servers import Server, Servers, needs_lookup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from psycopg.pq.abc import PGconn, PGresult
-
-    from ._url import PostgresUrl
+lazy from ._url import PostgresUrl
 
 _OLDEST_SERVER: Final = 13
 _SESSION: Final = """SELECT current_setting('transaction_read_only'), pg_backend_pid(),

@@ -1,29 +1,23 @@
 """One libpq connection, and how it waits."""
 
-from __future__ import annotations
-
 import select
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 from weakref import WeakSet
 
 import psycopg
 import trio
 from psycopg import pq
 from trio.lowlevel import wait_readable, wait_writable
+lazy from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
 
 from lifecycle._util._fork import close_in_child
 from lifecycle._util._thread_limit import on_thread_limit
 
 from ._error_mapping import StatementFailed
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from psycopg.pq.abc import PGcancelConn, PGconn, PGresult
-
 
 _BINARY: Final = int(pq.Format.BINARY)
 _SUCCEEDED: Final = (int(pq.ExecStatus.TUPLES_OK), int(pq.ExecStatus.COMMAND_OK))

@@ -1,7 +1,5 @@
 """Check that psycopg is installed. Unlike the other modules here, this one does not need it."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 from leases._errors import StoreUrlInvalid

@@ -1,9 +1,8 @@
 """Translate libpq and server errors into store errors."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from leases._errors import (
     CertificateRefused,
@@ -17,13 +16,9 @@ from leases._errors import (
     StoreUnavailable,
     StoreUrlInvalid,
 )
+lazy from leases._errors import LeasesError
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases._errors import LeasesError
-
-    from ._url import PostgresUrl
+lazy from ._url import PostgresUrl
 
 # SQLSTATE codes and classes. Other errors, such as a cancellation or shutdown, can also strike after the commit.
 _DISK_FULL: Final = "53100"

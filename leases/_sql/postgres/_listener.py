@@ -4,11 +4,10 @@ After writes, a store sends `NOTIFY` on the channel `tenure`. If a notification 
 two seconds.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
 from contextlib import closing, contextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import psycopg
 import trio
@@ -19,12 +18,8 @@ from lifecycle._util._logs import get_logger
 
 from ._connect import connect
 from ._error_mapping import StatementFailed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from ._connection import Connection
-    from ._url import PostgresUrl
+lazy from ._connection import Connection
+lazy from ._url import PostgresUrl
 
 CHANNEL: Final = "tenure"
 """The channel of the coordination store. An unknown payload on it makes every watch read the log."""

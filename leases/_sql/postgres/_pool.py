@@ -1,12 +1,12 @@
 """The connections to one database, which all stores of a Trio run share."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Literal, final
+from typing import Final, Literal, final
 
 import trio
+lazy from psycopg.pq.abc import PGresult
 
 from leases._errors import StoreClosed, StoreUnavailable
 from lifecycle._util._environment import new_random
@@ -17,14 +17,8 @@ from ._connection import StatementTimedOut, Waits
 from ._error_mapping import StatementFailed, statement_error
 from ._listener import Listener
 from ._settings import lock_timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from psycopg.pq.abc import PGresult
-
-    from ._connection import Connection
-    from ._url import PostgresUrl
+lazy from ._connection import Connection
+lazy from ._url import PostgresUrl
 
 CallKind = Literal["renewal", "ordinary", "bulk"]
 

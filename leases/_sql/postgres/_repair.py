@@ -11,11 +11,10 @@ Design: The indexes are parsed from the statements that create the tables, and c
 Rejected: `CREATE INDEX CONCURRENTLY`. It cannot run in a `DO` block, and would let new duplicates in.
 """
 
-from __future__ import annotations
-
 import logging
 import re
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator, Mapping
+from typing import Final, final
 
 from leases._errors import PermissionRefused, ServerError, StoreUnavailable
 from lifecycle._util._logs import get_logger
@@ -23,12 +22,8 @@ from lifecycle._util._logs import get_logger
 from ._binary import decode_rows
 from ._blocking import BlockingPool
 from ._settings import REPAIR_TIME, SCHEMA_LOCK, lock_timeout, script_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from ._pool import ConnectionPool
-    from ._url import PostgresUrl
+lazy from ._pool import ConnectionPool
+lazy from ._url import PostgresUrl
 
 LOST_ROW_ADVICE: Final = "restore the database from a backup, or run `tenure migrate URL` if all tables are empty"
 

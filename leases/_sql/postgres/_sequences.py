@@ -14,22 +14,16 @@ Rejected:
   processes, and messages need an order.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, final
+from collections.abc import Awaitable, Callable
+from typing import final
 
 import attrs
+lazy from psycopg.pq.abc import PGresult
 
 from lifecycle._util._logs import get_logger
 
 from ._settings import REPAIR_TIME, SET_PLANNER, script_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from psycopg.pq.abc import PGresult
-
-    from ._url import PostgresUrl
+lazy from ._url import PostgresUrl
 
 _log = get_logger("tenure.leases.postgres")
 

@@ -4,8 +4,6 @@ The server that worked most recently comes first, and failed ones come last. Wit
 is random, except that servers that failed within five minutes come last.
 """
 
-from __future__ import annotations
-
 import time
 from functools import lru_cache
 from typing import Final, final

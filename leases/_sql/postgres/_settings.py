@@ -1,7 +1,5 @@
 """Transaction-local settings that make a write safe and its plans stable, whatever the server's defaults are."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SCHEMA_LOCK: Final = int.from_bytes(b"Tenure")

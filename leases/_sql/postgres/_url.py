@@ -4,11 +4,10 @@ SQLAlchemy's `host=` lists, `unix_sock=` and `ssl=` are translated to libpq's op
 `host=db dbname=shop` are not accepted.
 """
 
-from __future__ import annotations
-
 import os
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 from urllib.parse import quote, unquote
 
 import attrs
@@ -23,9 +22,6 @@ from lifecycle._util._redact import has_password_option, redact
 
 from ._logins import LOGINS
 from ._servers import split_servers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _ALIASES: Final = {"ca": "sslrootcert", "cert": "sslcert", "key": "sslkey"}
 _OWN_OPTIONS: Final = ("timeout", "listen", "password_file", "password_env")

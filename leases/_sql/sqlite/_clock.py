@@ -1,7 +1,5 @@
 """The lease clock: the machine's uptime, which all processes share and wall-clock changes do not affect."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

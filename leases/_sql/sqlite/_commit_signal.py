@@ -5,8 +5,6 @@ needs no other file. Watching the write-ahead log was rejected, because it chang
 signal is only a hint: listeners still poll.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -1,13 +1,13 @@
 """A connection whose transactions stay isolated when the process reads, copies or forks with its own files open."""
 
-from __future__ import annotations
-
 import errno
 import sqlite3
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import cache
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
+lazy from pathlib import Path
 
 from leases._errors import NotAStore
 
@@ -16,10 +16,7 @@ from ._fork import fork_guard
 from ._locks import FileLocks
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Mapping, Sequence
-
     SqlParameters = Sequence[object] | Mapping[str, object]
-    from pathlib import Path
 
 _MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
 

@@ -4,8 +4,6 @@ Closing a descriptor releases every POSIX lock that the process has on the file,
 therefore closed only when its file has no locks, and is kept for reuse until then.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import stat

@@ -1,7 +1,5 @@
 """Translate SQLite and operating system errors into store errors."""
 
-from __future__ import annotations
-
 import sqlite3
 from copy import copy
 from typing import Final

@@ -4,18 +4,14 @@ The child inherits SQLite's record of the parent's locks, but not the locks. A n
 and closing an inherited one could roll back the parent's transaction or delete the write-ahead log.
 """
 
-from __future__ import annotations
-
 import os
+from collections.abc import Generator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from pathlib import Path
 
 from leases._errors import NotAStore
 from lifecycle._util._inherited_run import leak
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from pathlib import Path
 
 _owners: Final[dict[object, Path]] = {}
 _inherited: Final[list[os.stat_result]] = []

@@ -1,7 +1,5 @@
 """A SQLite database in memory, for the stores of `embedded:`."""
 
-from __future__ import annotations
-
 import sqlite3
 
 

@@ -9,8 +9,6 @@ After a process has lost its POSIX locks, two kinds of program are not locked ou
 moment, and one that opens the file and writes to it within a single commit of one entity state.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import time

@@ -6,19 +6,15 @@ processes that share the store see it, also from other containers, and there is 
 left behind. A copy of the file has no locks, which is correct: the clients of the original never write to it.
 """
 
-from __future__ import annotations
-
 import os
 import re
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager, suppress
 from fcntl import F_RDLCK, F_WRLCK, fcntl
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from . import _descriptors
 from ._descriptors import OFD_SETLK, byte_range, has_ofd_locks, is_blocked
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 # Releases share a file during an upgrade, so neither may change. The bytes lie between those that `_locks` uses.
 _FIRST_BYTE: Final = 2**59

@@ -1,15 +1,10 @@
 """Find and create the indexes and triggers that a file lacks, from the statements that create its tables."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+lazy from sqlite3 import Connection
 
 from lifecycle._util._logs import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from sqlite3 import Connection
 
 _log = get_logger("tenure.leases.sqlite")
 

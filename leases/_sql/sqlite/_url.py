@@ -1,7 +1,5 @@
 """Parse `sqlite:PATH[?timeout=SECONDS]`."""
 
-from __future__ import annotations
-
 import os.path
 import re
 from pathlib import Path

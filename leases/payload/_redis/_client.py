@@ -1,8 +1,7 @@
 """Redis commands with timeouts, concurrency limits and the errors of `leases`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import Any
 
 import trio
 from coredis.exceptions import RedisError
@@ -14,12 +13,8 @@ from lifecycle._util._logs import get_logger
 from ._errors import WRONG_MODE, CommandUnconfirmed, PrimaryChanged, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
 from ._sentinel import PrimaryLocator
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from ._stream import Argument, Command
-    from ._url import RedisUrl
+lazy from ._stream import Argument, Command
+lazy from ._url import RedisUrl
 
 _MIN_THROUGHPUT = 8 * 1024**2  # bytes per second; a put's timeout grows with its size
 _LEASE_CONNECTIONS = 2

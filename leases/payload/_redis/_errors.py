@@ -1,9 +1,7 @@
 """Translates Redis error replies and connection failures into the errors of `leases`."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from coredis import exceptions as redis
 
@@ -23,8 +21,7 @@ from leases._errors import (
 )
 from lifecycle._util._thread_limit import NO_THREAD, is_thread_limit
 
-if TYPE_CHECKING:
-    from ._url import RedisUrl
+lazy from ._url import RedisUrl
 
 WRONG_MODE = {
     b"cluster": "Redis Cluster is not supported; use a standalone Redis, optionally with Sentinel",

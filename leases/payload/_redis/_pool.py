@@ -9,10 +9,9 @@ coredis's own pool cannot close a connection that is in use without losing its s
 the login into a `ConnectionError`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import attrs
 import trio
@@ -23,13 +22,9 @@ from leases._net._dial import StoreDialer
 
 from ._errors import CommandUnconfirmed, PrimaryChanged, RedisConnectFailed, is_from_replica
 from ._stream import AnyioStream, RedisConnection
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from ._sentinel import PrimaryLocator
-    from ._stream import Command
-    from ._url import RedisUrl
+lazy from ._sentinel import PrimaryLocator
+lazy from ._stream import Command
+lazy from ._url import RedisUrl
 
 CONNECT_TIMEOUT_FRACTION = 0.5
 """The fraction of a call's timeout that connecting may use."""

@@ -7,20 +7,16 @@ nonce changes on every write, so a reader cannot mix chunks of two versions. Chu
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Sequence
 from io import BytesIO
 from itertools import accumulate, pairwise
 from secrets import token_hex
-from typing import TYPE_CHECKING
 
 import attrs
 
 from leases._store._payload_frame import FORMAT, UnreadablePayload, check_format, read_sizes
 from leases._store._payload_validation import contiguous
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from leases.payload._store import Parts
+lazy from leases.payload._store import Parts
 
 MAX_INLINE = 2 * 1024**2
 """Maximum bytes of content that are read together with the descriptor."""

@@ -3,8 +3,6 @@
 KEYS are lease hashes. A hash is a lease only if it has a `ttl` field, in seconds.
 """
 
-from __future__ import annotations
-
 _DROP = """
 local function drop(key, name)
   local record = redis.call('HGET', key, '+' .. name)

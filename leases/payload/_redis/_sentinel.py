@@ -6,10 +6,6 @@ revocation that is repeated after a failover succeeds if either attempt took eff
 coredis's `Sentinel` trusts the first reply, so it writes to the old primary if that Sentinel has missed a failover.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import attrs
 import trio
 from coredis.exceptions import RedisError, UnknownCommandError
@@ -21,9 +17,7 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from ._errors import CommandUnconfirmed, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
 from ._url import RedisUrl
-
-if TYPE_CHECKING:
-    from ._url import SentinelSettings
+lazy from ._url import SentinelSettings
 
 _POLL_INTERVAL = 1.0  # seconds
 _FAILOVER_POLL_INTERVAL = 0.05  # seconds, while a write waits for the result of a failover

@@ -1,15 +1,16 @@
 """The `PayloadStore` implementation for Redis."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from secrets import randbits
-from typing import TYPE_CHECKING, TypeAlias
+from types import TracebackType
+from typing import Self
 
 import trio
+lazy from anyio.lowlevel import checkpoint
 
 from leases._errors import (
     LeaseExists,
@@ -27,19 +28,12 @@ from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
 from leases.payload._store import PayloadUsage
 from lifecycle._util._background import running
 from lifecycle._util._thread_limit import on_thread_limit
+lazy from leases.payload._store import Parts
 
 from ._record import CHUNK_SIZE, MAX_INLINE, EncodedValue, PartAssembler, ValueDescriptor, restore_parts
 from ._scripts import CHECK, CLEAR, DELETE, GRANT, KEEP_ALIVE, PUT, TIME_TO_LIVE
 from ._url import RedisUrl
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-    from types import TracebackType
-    from typing import Self
-
-    from leases.payload._store import Parts
-
-    from ._client import RedisClient
+lazy from ._client import RedisClient
 
 REDIS_LIMITS = StoreLimits(min_ttl=5, max_value=512 * 1024**2)
 """Limits for the default Redis configuration. The minimum TTL is Tenure's own."""
@@ -51,7 +45,7 @@ _MAX_UNSIZED_READS = _MAX_BATCH_BYTES // MAX_INLINE  # Values that can be fetche
 _MAX_BATCH_ITEMS = 1000  # Leases or names per command.
 _MAX_READ_ATTEMPTS = 5  # For a large value that is overwritten while being read.
 
-_Found: TypeAlias = "tuple[ValueDescriptor, bytes | None]"
+type _Found = tuple[ValueDescriptor, bytes | None]
 
 
 class RedisPayloads:
@@ -308,10 +302,6 @@ class RedisPayloads:
         # On the event loop, this slow import would use up the timeouts of other stores' calls.
         with on_thread_limit(partial(StoreUnavailable, self.uid, "connect")):
             await trio.to_thread.run_sync(import_module, "coredis", limiter=trio.CapacityLimiter(1))
-        from anyio.lowlevel import checkpoint
-
-        from ._client import RedisClient
-
         await checkpoint()  # Makes AnyIO import its Trio backend before the first timeout starts.
         calls = RedisClient(self.url, connections=self._connections)
         async with AsyncExitStack() as block:

@@ -3,10 +3,9 @@
 `BaseConnection._connect`, the hook that coredis documents for subclasses, is the only private coredis name in use.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any
 
 import anyio
 import trio
@@ -14,16 +13,13 @@ from anyio.abc import ByteStream
 from coredis.commands import CommandRequest
 from coredis.connection import BaseConnection, TCPLocation
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from leases._net._endpoint import Endpoint
+lazy from leases.payload._store import Parts
 
-    from leases._net._endpoint import Endpoint
-    from leases.payload._store import Parts
-
-Argument: TypeAlias = "bytes | int | Parts"
+type Argument = bytes | int | Parts
 """A command argument. A tuple of buffers is concatenated when it is sent."""
 
-Command: TypeAlias = "tuple[Argument, ...]"
+type Command = tuple[Argument, ...]
 """A command name (bytes) and its arguments."""
 
 _BATCH_SIZE = 4 * 1024**2

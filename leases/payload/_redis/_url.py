@@ -1,7 +1,5 @@
 """Parsing of Redis store URLs."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote
 

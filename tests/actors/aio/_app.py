@@ -1,7 +1,5 @@
 """The FastAPI application of the server tests. It reports events on stdout."""
 
-from __future__ import annotations
-
 import os
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Run a test on several event loops."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """An application that uses Tenure on import, which is before gunicorn forks its workers."""
 
-from __future__ import annotations
-
 import os
 import sys
 

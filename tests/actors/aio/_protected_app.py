@@ -1,7 +1,5 @@
 """A FastAPI application whose dashboard is behind HTTP middleware. The cookie `user` stands in for a login."""
 
-from __future__ import annotations
-
 import os
 from contextlib import asynccontextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Run a real ASGI server in a subprocess, and generate load."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Access control and text handling in a mounted dashboard. The requests are in-process ASGI calls."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The mounted dashboard as deployed: two uvicorn workers behind nginx, with Chromium and the CLI as clients."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """Searching, counting and acting on selections through the dashboard's routes, on the virtual clock."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

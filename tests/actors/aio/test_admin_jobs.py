@@ -1,7 +1,5 @@
 """The Jobs tab of a mounted dashboard. The requests are in-process ASGI calls, on the virtual clock."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

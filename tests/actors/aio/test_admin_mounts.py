@@ -1,7 +1,5 @@
 """`AdminApp` finds its routes under each host's reading of `root_path`."""
 
-from __future__ import annotations
-
 from urllib.parse import unquote, urljoin
 
 import pytest

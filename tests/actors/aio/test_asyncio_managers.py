@@ -1,7 +1,5 @@
 """`aio.enter(function, loop="asyncio")` holds an asyncio context manager around Trio code."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, nullcontext
 from functools import partial

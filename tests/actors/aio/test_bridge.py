@@ -1,7 +1,5 @@
 """Calls, context managers and cancellation between asyncio and Trio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """Entities from asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from functools import partial

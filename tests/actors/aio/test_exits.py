@@ -1,7 +1,5 @@
 """`sys.exit` ends only its job or turn, and an error in a lifespan's block ends only that block."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

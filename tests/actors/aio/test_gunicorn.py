@@ -1,7 +1,5 @@
 """FastAPI in workers that gunicorn forks from a preloaded application."""
 
-from __future__ import annotations
-
 import re
 from importlib.util import find_spec
 

@@ -1,7 +1,5 @@
 """FastAPI under real servers."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

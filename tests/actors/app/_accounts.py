@@ -1,7 +1,5 @@
 """An app whose entities enqueue jobs and publish, for the tests of `JobEnded`, topics and blocking calls."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 

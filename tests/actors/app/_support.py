@@ -1,7 +1,5 @@
 """Types and helpers that the tests of `App` share."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for the tests of `App`."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """A host and a caller for `test_fatal_requests.py`. Every release that has outside requests can run it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Synchronous and asyncio code can use the ref of an app's actor."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An app's actor restarts promptly after a crash in a handler, and backs off from other failures."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

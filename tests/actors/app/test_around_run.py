@@ -1,7 +1,5 @@
 """`App.around_run`, on Trio and asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The methods of other task queues give a hint, and are otherwise absent from a job."""
 
-from __future__ import annotations
-
 import copy
 from unittest import mock
 

@@ -1,7 +1,5 @@
 """An app on the job table does not load the channel engine, and stores every job in the table."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """`ask_sync` and `send_sync`, and the calls of a process that does not run the app."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from uuid import uuid4

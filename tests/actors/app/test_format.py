@@ -4,8 +4,6 @@ The file was written in 2020 by the app below. It has a failed job, a waiting on
 the queue is full, and a schedule.
 """
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """`help()` and an editor's completion show only the interface of an `App`."""
 
-from __future__ import annotations
-
 from actors.app import App
 
 INTERFACE = [

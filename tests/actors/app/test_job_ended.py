@@ -1,7 +1,5 @@
 """An entity gets one `JobEnded` for each of its jobs, whatever ends that."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`Job.list` with several pages, and with arguments that another version of the job has stored."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """Jobs on the virtual clock and in the simulation: arguments, retries, ids, limits, outages and deploys."""
 
-from __future__ import annotations
-
 import logging
 import time
 from contextlib import suppress

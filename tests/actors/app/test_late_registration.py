@@ -1,7 +1,5 @@
 """A registration while the app is running is accepted, and takes effect at the next start."""
 
-from __future__ import annotations
-
 from actors import handles
 from actors.app import App
 from actors.entities import Entity

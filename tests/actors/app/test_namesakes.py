@@ -1,7 +1,5 @@
 """A call that another module has enqueued: its function has moved, or it is another job with the same name."""
 
-from __future__ import annotations
-
 import importlib
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Traces, log records and error reports of jobs, with the real OpenTelemetry and Sentry SDKs."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import subprocess

@@ -1,7 +1,5 @@
 """Jobs that come back to a worker, after a takeover, a shutdown or crashes."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

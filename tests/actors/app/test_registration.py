@@ -1,7 +1,5 @@
 """Mistakes are refused where they are made, and a decorated function is still a function."""
 
-from __future__ import annotations
-
 import inspect
 import socket
 

@@ -1,7 +1,5 @@
 """A request that was made before a reminder was due runs first, although an outage has held it up."""
 
-from __future__ import annotations
-
 from typing import Never
 
 import pytest

@@ -1,7 +1,5 @@
 """Opening an app: settings, actors, singletons, entities and clusters."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Never

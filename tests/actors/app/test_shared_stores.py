@@ -1,7 +1,5 @@
 """Two apps on one store whose entity classes have the same name."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors import Call, InvalidSetting, method

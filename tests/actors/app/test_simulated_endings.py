@@ -1,7 +1,5 @@
 """Second signals and dead workers on each engine. The real apps of `routes` would keep these from replaying."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A singleton that keeps failing moves to another process, unless that would lose its queued messages."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

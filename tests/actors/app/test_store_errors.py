@@ -1,7 +1,5 @@
 """A store that cannot be opened is reported once, by its error."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """`App.testing` and `JobTester`."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor

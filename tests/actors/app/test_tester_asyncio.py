@@ -1,7 +1,5 @@
 """Under `App.testing`, asyncio jobs share the event loop, and so the connection pool, of the endpoints under test."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import sys

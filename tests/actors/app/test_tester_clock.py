@@ -1,7 +1,5 @@
 """The one clock of `App.testing`: `during=`, `advance=`, freezegun and time-machine."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """`App.testing(eager=True)`, and the other calls that run a job inside another."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """`App.testing` works beside the fixtures of asyncio test suites, which pause, clean up and close their event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,7 +1,5 @@
 """One `App.testing` block keeps its entities, however often the app starts and stops in it."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import dataclass

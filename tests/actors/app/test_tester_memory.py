@@ -1,7 +1,5 @@
 """`App.testing` forgets what a worker forgets: idle entities, and the context variables of a job's caller."""
 
-from __future__ import annotations
-
 import time
 from contextvars import ContextVar
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`App.topic`: what a turn publishes reaches each subscriber once and in order, or ends its iteration."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The commit of an entity's turn inserts its jobs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A `JobEnded` has the result of a job without `keep_result`, and nothing else has."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 `python -m tests.actors.app.test_workflow_format FOLDER` wrote it.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import sys

@@ -1,7 +1,5 @@
 """An app for the tests of `tenure jobs` and `tenure run`. The tests set its store."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 from datetime import date, datetime

@@ -1,16 +1,12 @@
 """A fake dashboard server that serves rows supplied by a test."""
 
-from __future__ import annotations
-
 import json
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qsl, urlsplit
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 SORTS = ("path", "queued", "handled", "age", "restarts", "rate")
 

@@ -1,18 +1,12 @@
 """Entry points for the tests of `tenure run`."""
 
-from __future__ import annotations
-
 import os
 import signal
-from typing import TYPE_CHECKING
 
 import trio
 
-from actors import Child, Inbox, one_for_one
-
-if TYPE_CHECKING:
-    from actors import System
-    from lifecycle import ServiceContext
+from actors import Child, Inbox, System, one_for_one
+from lifecycle import ServiceContext
 
 
 async def till(inbox: Inbox[int]) -> None:

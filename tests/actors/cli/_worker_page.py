@@ -1,7 +1,5 @@
 """Run `tenure run --page` on an app with one failed job. The cookie `user` stands in for a login."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import httpx2

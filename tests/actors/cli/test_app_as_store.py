@@ -1,7 +1,5 @@
 """Every argument that takes a store URL also takes MODULE:APP."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

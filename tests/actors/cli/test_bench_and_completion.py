@@ -1,7 +1,5 @@
 """`tenure bench` and `tenure completion`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

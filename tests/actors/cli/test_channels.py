@@ -1,30 +1,23 @@
 """`tenure channels` against etcd: output, exit status and password redaction."""
 
-from __future__ import annotations
-
 import json
 from array import array
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
 from actors.cli import main
 from actors.cli._format import duration, printable, size
-from actors.mq import MPSC, open_channels
+from actors.mq import MPSC, ChannelClient, open_channels
 from actors.mq._channel._keys import ChannelKeys
 from leases import NO_LEASE, open_store
 from tests.examples.programs import python
 from tests.leases._etcd import EtcdServer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
-    from actors.mq import ChannelClient
 
 
 @pytest.fixture(scope="module")

@@ -1,21 +1,15 @@
 """The CLI reference mentions every command, and `--help` describes every option."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import pytest
+from cyclopts import App
 
 from actors.cli import main
 from actors.cli._commands._completion import completion_spec
 from actors.cli._registry import COMMANDS
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from cyclopts import App
 
 PAGE = (ROOT / "docs/reference/cli.md").read_text()
 

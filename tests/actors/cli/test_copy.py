@@ -1,7 +1,5 @@
 """`tenure channels --copy-to` between real stores."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math

@@ -1,7 +1,5 @@
 """An exception in the import of MODULE:APP is shown with the application's traceback."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

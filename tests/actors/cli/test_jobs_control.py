@@ -1,7 +1,5 @@
 """`tenure jobs --list`, `--show`, `--cancel`, `--pause` and `--resume`."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`tenure jobs --match`, repeated actions, and running jobs and schedules now."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The last run of a schedule is one that has really started, whatever ticks were enqueued since."""
 
-from __future__ import annotations
-
 import json
 import sys
 

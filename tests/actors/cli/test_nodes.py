@@ -1,10 +1,8 @@
 """`tenure nodes` against etcd: output and exit status."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterator
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -12,9 +10,6 @@ import trio
 from actors.cli import main
 from leases import MemberInfo, open_leases
 from tests.leases._etcd import EtcdServer
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @pytest.fixture(scope="module")

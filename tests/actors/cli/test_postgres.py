@@ -1,7 +1,5 @@
 """`tenure migrate`, and the other commands on PostgreSQL."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math

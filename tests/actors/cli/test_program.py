@@ -1,7 +1,5 @@
 """Help, version, argument parsing and lazy imports of `tenure`."""
 
-from __future__ import annotations
-
 import sys
 from importlib.metadata import PackageNotFoundError, version
 

@@ -1,7 +1,5 @@
 """A store that lacks an index, a routine or a trigger is repaired at the start, or by `tenure migrate`."""
 
-from __future__ import annotations
-
 import json
 import logging
 import secrets

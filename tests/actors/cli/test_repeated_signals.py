@@ -1,7 +1,5 @@
 """One stop request that delivers SIGTERM twice is still one request, and a second request forces the exit."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,12 +1,10 @@
 """`tenure run` and `tenure report`: entry points, shutdown and errors."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal
+import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.request import urlopen
 
 import pytest
@@ -16,9 +14,6 @@ from lifecycle import ShutdownReport
 from tests._polling import wait_for
 from tests._subprocess import collect, start
 from tests.examples.programs import python
-
-if TYPE_CHECKING:
-    import subprocess
 
 SHOP = "tests.actors.cli._shop"
 

@@ -1,7 +1,5 @@
 """`tenure run --page` obeys `App(admin=)`."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

@@ -1,7 +1,5 @@
 """`tenure run MODULE:APP`."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

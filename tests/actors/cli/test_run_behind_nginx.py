@@ -3,8 +3,6 @@
 The browser uses a public name over HTTP, so it sends no `Sec-Fetch-Site` that would vouch for its requests.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from benchmarks.page._browser import open_tab

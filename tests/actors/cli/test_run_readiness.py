@@ -1,7 +1,5 @@
 """`/readyz` under `tenure run`."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

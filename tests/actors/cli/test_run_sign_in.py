@@ -1,7 +1,5 @@
 """`tenure run --page` generates an admin token if no client could sign in otherwise."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

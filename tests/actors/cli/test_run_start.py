@@ -1,7 +1,5 @@
 """The line with which `tenure run` names its app, its store and what it serves."""
 
-from __future__ import annotations
-
 import json
 import re
 

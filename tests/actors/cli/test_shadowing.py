@@ -1,7 +1,5 @@
 """An application's module that shadows a Tenure package is reported by name and path."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.examples.programs import python

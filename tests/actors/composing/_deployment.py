@@ -1,7 +1,5 @@
 """Start copies of `_service.py` on one store, inject faults, and check what the copies have promised."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sqlite3

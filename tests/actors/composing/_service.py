@@ -6,8 +6,6 @@ The variable `SERVICE` has the fields of `Settings` as JSON. Each line of output
 list. A test controls the running service with switches, which are files that it creates and removes.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json

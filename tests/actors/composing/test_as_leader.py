@@ -1,7 +1,5 @@
 """`as_leader` runs its child in one process at a time. Each `Leases` here stands for a process."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`System.enter`: when its managers exit, and whether they see an exception."""
 
-from __future__ import annotations
-
 import math
 import signal
 import sys

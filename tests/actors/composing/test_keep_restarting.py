@@ -1,7 +1,5 @@
 """`keep_restarting` outlasts any outage, paces its restarts in a drain, and reports a backlog that keeps crashing."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

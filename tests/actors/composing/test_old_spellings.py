@@ -1,7 +1,5 @@
 """A program that manages its components by hand is told what went wrong."""
 
-from __future__ import annotations
-
 import gc
 import math
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """After a power loss at any point, a state file opens with the last confirmed value or a later one."""
 
-from __future__ import annotations
-
 import errno
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`examples.components` loses no accepted order under signals, kills, an outage and a full disk."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from contextlib import ExitStack

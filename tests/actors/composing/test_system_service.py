@@ -3,8 +3,6 @@
 Each test ends by checking that every confirmed order is in a state file, and that no two leaders ran at once.
 """
 
-from __future__ import annotations
-
 import signal
 from contextlib import contextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """Demo checkpoints: atomic writes and corruption detection."""
 
-from __future__ import annotations
-
 import json
 import os
 import zlib

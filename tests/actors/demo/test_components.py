@@ -1,7 +1,5 @@
 """Unit tests of the demo: block reads, counting, fault injection and files that change."""
 
-from __future__ import annotations
-
 import os
 import unicodedata
 from pathlib import Path

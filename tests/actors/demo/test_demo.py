@@ -1,7 +1,5 @@
 """`tenure demo` end to end: totals, failures and terminal output."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

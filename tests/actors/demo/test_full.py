@@ -1,7 +1,5 @@
 """`tenure demo --full` end to end."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """An interrupted `tenure demo` resumes from its checkpoint and counts every file exactly once."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """The demo acknowledges a result only after the manifest has stored it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

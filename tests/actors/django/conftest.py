@@ -1,7 +1,5 @@
 """A copy of `project`, which runs in subprocesses, because Django's settings are global."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

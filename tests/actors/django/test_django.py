@@ -1,7 +1,5 @@
 """`actors.django` in a real project."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

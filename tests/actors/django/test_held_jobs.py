@@ -1,7 +1,5 @@
 """A job that cannot join an `atomic` block is stored at once, and waits for the block's end."""
 
-from __future__ import annotations
-
 from textwrap import dedent, indent
 
 import pytest

@@ -1,7 +1,5 @@
 """Which imports stop a command, and which get only a warning."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

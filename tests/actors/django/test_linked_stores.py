@@ -1,7 +1,5 @@
 """Which stores and jobs are collected. `test_linked_database` tests the commands that collect them."""
 
-from __future__ import annotations
-
 from actors._jobs.table._values import State
 from actors.django._linked_stores import _SOURCE, _TOKEN, _collect, _stores_beside_links
 from tests.actors.jobs.table._table import open_table

@@ -1,7 +1,5 @@
 """On PostgreSQL, each of Tenure's connections logs in as Django's engine would."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

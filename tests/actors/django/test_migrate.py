@@ -1,7 +1,5 @@
 """`manage.py migrate` works without imports, after a reset, and with another alias."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """On SQLite, the worker names the missing settings that prevent "database is locked"."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

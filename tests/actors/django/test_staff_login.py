@@ -1,7 +1,5 @@
 """The manual's recipe for the dashboard behind Django's staff login."""
 
-from __future__ import annotations
-
 import json
 import signal
 

@@ -1,7 +1,5 @@
 """The last step of the tests that run entities in several processes."""
 
-from __future__ import annotations
-
 import io
 import re
 import tempfile

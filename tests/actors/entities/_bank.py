@@ -1,7 +1,5 @@
 """A bank of entities, its clients, and the checks of their history. The acceptance suite reuses the checks."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_left
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """An entity that the tests can script through its messages."""
 
-from __future__ import annotations
-
 import attrs
 import trio
 

@@ -1,7 +1,5 @@
 """Simulated processes that serve entities."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import outcome

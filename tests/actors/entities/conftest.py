@@ -1,7 +1,5 @@
 """Fixtures for stores and running entities."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Activation, passivation, limits, supervision and shutdown."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from contextvars import ContextVar

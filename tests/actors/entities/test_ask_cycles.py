@@ -1,7 +1,5 @@
 """A cycle of asks through entities and actors raises `AskCycle` at once, and nothing else does."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import attrs

@@ -1,7 +1,5 @@
 """Every start of a stored message is an attempt, and a message delays or fails no other."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Draining an outbox costs about the same for each message at any length, and does not hold up other recipients."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

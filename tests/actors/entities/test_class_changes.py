@@ -1,7 +1,5 @@
 """Stored data loads as what was written, or is refused and kept, whatever the next release changes."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 import json

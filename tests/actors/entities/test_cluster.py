@@ -1,7 +1,5 @@
 """Placement, handover and failover, on simulated hosts."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

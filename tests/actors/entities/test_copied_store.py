@@ -1,7 +1,5 @@
 """A copy of a running store, such as a restored backup, lists the hosts of the original."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,6 +1,5 @@
 """A turn that only reads stores a generated default, even if it has not changed yet, and never a constant one."""
 
-# ruff: noqa: I002
 # The generated classes need annotations that are objects.
 
 import copy

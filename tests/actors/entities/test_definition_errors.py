@@ -1,7 +1,5 @@
 """Mistakes in an entity's definition fail immediately, not after the next restart."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Work that began under one epoch of a partition must not take effect under another."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Entity definitions, state versions and the partition map."""
 
-from __future__ import annotations
-
 import dataclasses
 import uuid
 from datetime import UTC, datetime

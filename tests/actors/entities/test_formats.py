@@ -1,7 +1,5 @@
 """The encodings that the runtime stores and sends. `stores/test_formats.py` covers the tables."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Waiting for a reminder in virtual time costs as little as any other timer."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """Ctrl-C under plain `trio.run`, in the middle of a request to an entity."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import MockClock

@@ -1,7 +1,5 @@
 """A request that blocks or kills two owners fails, and the requests in flight with it do not."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from functools import partial

@@ -1,7 +1,5 @@
 """The Prometheus collector."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A reminder that is due runs before the requests and messages that come later."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import partial
 

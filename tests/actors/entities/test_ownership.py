@@ -1,7 +1,5 @@
 """Processes on one store never repeat each other's turns, with or without links between them."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

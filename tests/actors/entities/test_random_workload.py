@@ -1,7 +1,5 @@
 """Joins, stops, short pauses, link resets, store errors and passivation change no order, answer or handler start."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 from functools import partial

@@ -1,7 +1,5 @@
 """A busy entity recognizes a new request ID without a read, and still never runs a handler for a stored one."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

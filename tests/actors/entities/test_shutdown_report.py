@@ -1,7 +1,5 @@
 """A shutdown that cuts turns or requests short says so in its report and the log."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import outcome

@@ -1,7 +1,5 @@
 """`Entities.states`, and `App.states` in a process that does not run the app. `app/routes` has the other callers."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import asynccontextmanager, closing
 from uuid import uuid4

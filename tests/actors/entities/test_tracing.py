@@ -1,7 +1,5 @@
 """OpenTelemetry context in entity handlers."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Atomic turns, group commit, request IDs and store failures."""
 
-from __future__ import annotations
-
 import signal
 import traceback
 from datetime import timedelta

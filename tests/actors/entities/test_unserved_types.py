@@ -1,7 +1,5 @@
 """An entity type that has stored data, but that no process serves, is reported."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

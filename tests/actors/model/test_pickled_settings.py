@@ -1,7 +1,5 @@
 """Pickles name the module that defines a class, so these public values must keep theirs."""
 
-from __future__ import annotations
-
 import pickle
 
 from actors import Backoff, Mailbox

@@ -1,26 +1,19 @@
 """Simulated processes: channel clients that share in-memory stores, run in virtual time and can be killed."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, Literal, get_args
+from typing import Any, Literal, get_args
 from urllib.parse import unquote
 
 import pytest
 import trio
 
-from actors.mq import ChannelNotFound, open_channels
+from actors.mq import ChannelClient, ChannelNotFound, Consumer, Message, Producer, open_channels
 from actors.mq._channel._keys import ChannelKeys
-from leases import MemoryPayloads, MemoryStore
+from leases import MemoryClient, MemoryPayloads, MemoryStore, WatchStream
 from tests._scale import scaled
 from tests.leases.payload._faults import FaultyPayloads
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable
-
-    from actors.mq import ChannelClient, Consumer, Message, Producer
-    from leases import MemoryClient, WatchStream
 
 PayloadMode = Literal["inline", "at hand", "fetched", "inline beside fetched"]
 """The payload path: inline, from a synchronous store ("at hand"), or from an asynchronous one ("fetched").

@@ -1,7 +1,5 @@
 """Write rows of the job table as an app would, without running one."""
 
-from __future__ import annotations
-
 import math
 from contextlib import asynccontextmanager
 

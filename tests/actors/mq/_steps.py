@@ -1,16 +1,11 @@
 """Inject an action, such as a cancellation, at each scheduler step of a program in turn."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import trio
 import trio.testing
 
 from actors.testing import run_virtual
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 MOST = 2000
 

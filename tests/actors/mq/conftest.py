@@ -1,9 +1,7 @@
 """Fixtures for clients that share stores in virtual time."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -12,9 +10,6 @@ from actors.testing import run_virtual
 from leases import KeepaliveSettings
 
 from ._clients import Process, SharedStores
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 
 @pytest.fixture

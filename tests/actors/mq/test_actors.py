@@ -1,7 +1,5 @@
 """Producers, consumers and workers as supervised actors, and their graceful shutdown."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

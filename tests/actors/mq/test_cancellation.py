@@ -3,33 +3,26 @@
 Nothing may leak or be lost, and the next attempt must succeed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Literal, get_args
+from typing import Literal, get_args
 
 import pytest
 import trio
 import trio.testing
 
-from actors.mq import ChannelError, PutInterrupted, open_channels
+from actors.mq import ChannelClient, ChannelError, Consumer, Message, Producer, PutInterrupted, open_channels
 from actors.testing import run_virtual
-from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
+from leases import LeasesError, MemoryClient, MemoryPayloads, MemoryStore, StoreLimits
+from leases.memory import FaultKind
 from tests._scale import scaled
 from tests.leases.payload._faults import CallName, FaultyPayloads
 
 from ._clients import consume, is_empty, numbers, take
 from ._steps import Steps, at_each_step
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-
-    from actors.mq import ChannelClient, Consumer, Message, Producer
-    from leases import MemoryClient
-    from leases.memory import FaultKind
-
-    Scenario = Callable[["World"], Awaitable[None]]
+Scenario = Callable[["World"], Awaitable[None]]
 
 TTL = 6
 LARGE = b"x" * 5000

@@ -1,7 +1,5 @@
 """Copying channels between stores, on the virtual clock. `tests/actors/cli/test_copy.py` uses real servers."""
 
-from __future__ import annotations
-
 import math
 import tracemalloc
 from contextlib import AsyncExitStack, suppress

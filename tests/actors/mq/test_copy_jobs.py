@@ -1,7 +1,5 @@
 """Copying the job table and cron records, on the virtual clock. `tests/actors/cli/test_copy.py` moves a real app."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 from itertools import count
 

@@ -1,7 +1,5 @@
 """No default deletes an accepted message, and every deletion by a limit is logged."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

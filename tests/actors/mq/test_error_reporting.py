@@ -1,20 +1,14 @@
 """Failures raise exceptions and are never reported through return values."""
 
-from __future__ import annotations
-
 import inspect
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from actors.mq import ChannelClosed, ChannelError, ClientClosed, DeliveryEnded
 
-from ._clients import take
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from ._clients import Process
+from ._clients import Process, take
 
 
 @pytest.mark.row("channels:A108")

@@ -1,10 +1,8 @@
 """Every channel error can be triggered, names its subject and is identified by its class."""
 
-from __future__ import annotations
-
 import ast
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -14,14 +12,9 @@ from actors.mq import MPSC, ChannelError, _errors
 from actors.mq._payload._codec import unpack
 from leases import MemoryPayloads
 
-from ._clients import take
+from ._clients import Process, take
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from ._clients import Process
-
-    Provoke = Callable[[Process], Awaitable[object]]
+Provoke = Callable[[Process], Awaitable[object]]
 
 
 async def refuse_a_payload(a: Process) -> None:

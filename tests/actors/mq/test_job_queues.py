@@ -1,7 +1,5 @@
 """The queues of an app's job table appear as channels."""
 
-from __future__ import annotations
-
 import math
 import time
 

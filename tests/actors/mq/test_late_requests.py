@@ -1,7 +1,5 @@
 """Fencing: a store request that arrives after its channel has changed must have no effect."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 

@@ -1,7 +1,5 @@
 """In a shutdown, a producer or consumer whose block the main function has left stays open for the actors."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -3,8 +3,6 @@
 For more seeds: `python -m tests.actors.mq.model --postgres --seed N [--count N] [--trace]`.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests._postgres import PostgresServer

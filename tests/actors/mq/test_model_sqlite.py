@@ -1,7 +1,5 @@
 """The channel model holds on the SQLite store."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

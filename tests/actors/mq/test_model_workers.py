@@ -3,8 +3,6 @@
 For more seeds, or to replay one: `python -m tests.actors.mq.model --workers --seed N [--count N] [--trace]`.
 """
 
-from __future__ import annotations
-
 import attrs
 import pytest
 

@@ -1,22 +1,15 @@
 """Store outages and abandoned channels, before and after the TTL."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
 from actors.mq import DeliveryEnded
+from leases.memory import FaultKind
 
-from ._clients import consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
-
-if TYPE_CHECKING:
-    from leases.memory import FaultKind
-
-    from ._clients import Process, SharedStores
+from ._clients import Process, SharedStores, consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
 
 TTL = 90
 

@@ -1,7 +1,5 @@
 """A put whose outcome the store no longer shows."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

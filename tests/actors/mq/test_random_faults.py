@@ -1,23 +1,16 @@
 """Random crashes, store faults and membership changes cause no message loss and no leaks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, ChannelError, DeliveryEnded, open_channels
+from actors.mq import ChannelClient, ChannelClosed, ChannelError, Consumer, DeliveryEnded, Producer, open_channels
 from actors.testing import run_virtual
-from leases import LeasesError, MemoryPayloads, MemoryStore, StoreLimits
+from leases import LeasesError, MemoryClient, MemoryPayloads, MemoryStore, PayloadStore, StoreLimits
 from tests._scale import scaled
 from tests.leases.payload._faults import FaultyPayloads
-
-if TYPE_CHECKING:
-    from actors.mq import ChannelClient, Consumer, Producer
-    from leases import MemoryClient, PayloadStore
 
 TTL = 8
 LASTS = 40.0

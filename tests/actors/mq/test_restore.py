@@ -1,7 +1,5 @@
 """Open producers, consumers and workers go on after the store is restored from a backup."""
 
-from __future__ import annotations
-
 import math
 import shutil
 from concurrent.futures import ThreadPoolExecutor

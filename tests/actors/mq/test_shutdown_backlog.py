@@ -1,7 +1,5 @@
 """A shutdown lets accepted work open producers, and does not count its own refusals against a job."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Producers and consumers recover from store errors, and say what happened."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

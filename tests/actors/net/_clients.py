@@ -1,7 +1,5 @@
 """Connections and clients that the tests of `actors.net` share."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

@@ -1,7 +1,5 @@
 """Fixtures for the tests of `actors.net`."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """Bursts of clients, their addresses, and the slots of a full server."""
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

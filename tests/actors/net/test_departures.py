@@ -1,7 +1,5 @@
 """A client that leaves during a request keeps its place in `max_connections` only for a limited time."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

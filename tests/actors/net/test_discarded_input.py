@@ -1,7 +1,5 @@
 """Input that a lost connection or a stopping server discards is logged."""
 
-from __future__ import annotations
-
 import re
 import socket
 

@@ -1,7 +1,5 @@
 """The budget, the log collector and the WebSocket chat of the guide, at real size."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -1,7 +1,5 @@
 """A server that has run out of file descriptors cannot import, so it must not need to."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._subprocess import Child

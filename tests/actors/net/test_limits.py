@@ -1,7 +1,5 @@
 """Each limit ends only the connection that reaches it, with a log line that names it."""
 
-from __future__ import annotations
-
 import errno
 import re
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A socket stays open while the kernel still has output for its client."""
 
-from __future__ import annotations
-
 import socket
 import sys
 

@@ -1,7 +1,5 @@
 """The errors for likely mistakes, and where a connection's failures are reported."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 

@@ -1,7 +1,5 @@
 """With `one_way=True`, input is handled to its end."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

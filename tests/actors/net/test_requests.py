@@ -1,7 +1,5 @@
 """Requests, framing, pushes and the end of one connection."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from functools import partial

@@ -1,7 +1,5 @@
 """A shutdown answers the accepted requests, and no client can make it unhealthy."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """Servers on real sockets, and in real processes."""
 
-from __future__ import annotations
-
 import gc
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Servers under tracing, fault injection and simulation."""
 
-from __future__ import annotations
-
 import trio
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor

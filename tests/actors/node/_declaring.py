@@ -1,7 +1,5 @@
 """An actor that declares its exceptions, and that a child process can import."""
 
-from __future__ import annotations
-
 import enum
 import json
 import threading

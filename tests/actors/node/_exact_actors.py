@@ -1,7 +1,5 @@
 """Values with more state than their initializers take, and actors that receive them in a child process."""
 
-from __future__ import annotations
-
 import atexit
 import pickle
 import random

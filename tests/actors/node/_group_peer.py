@@ -4,8 +4,6 @@ The client has more memberships than a node assumes of a peer that states no lim
 and the server broadcasts to each group.
 """
 
-from __future__ import annotations
-
 import json
 import logging.handlers
 import sys

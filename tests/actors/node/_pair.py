@@ -1,7 +1,5 @@
 """Two nodes with an in-memory connection that tests can break."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager

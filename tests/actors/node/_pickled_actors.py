@@ -1,7 +1,5 @@
 """Actors whose values need pickle, which a child process can import."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Callable

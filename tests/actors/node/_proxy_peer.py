@@ -1,7 +1,5 @@
 """One node of the test of `node.remote` across releases. It runs like `_upgrade_peer.py`."""
 
-from __future__ import annotations
-
 import json
 import sys
 

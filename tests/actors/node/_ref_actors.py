@@ -1,7 +1,5 @@
 """Actors whose messages contain refs. Child processes import them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from actors import Actor, Inbox, Ref, Request, handles

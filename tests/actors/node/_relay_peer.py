@@ -3,8 +3,6 @@
 The arguments are the addresses of the earlier ones. It uses only the public API of the last release.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -3,8 +3,6 @@
 Without arguments it is the server, and prints its address. Given that address it is the client, and prints a report.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 

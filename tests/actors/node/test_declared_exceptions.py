@@ -1,7 +1,5 @@
 """A caller in another process gets a copy of the exception that a handler has declared."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """The docstring example of `in_process` runs as a script, because the child process must import its actor."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.node import in_process

@@ -1,19 +1,13 @@
 """Node metrics accumulate across reconnects."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import trio
 from prometheus_client import generate_latest
+from trio.testing import MockClock
 
 from actors.node import NodeMetrics
 from tests._prometheus import Numbers, numbers_of
 
 from ._pair import Ask, Recorder, Slowly, open_pair
-
-if TYPE_CHECKING:
-    from trio.testing import MockClock
 
 
 def parsed(metrics: NodeMetrics) -> Numbers:

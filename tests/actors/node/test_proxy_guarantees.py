@@ -1,7 +1,5 @@
 """Actors in child processes and on other nodes keep the promises of local ones, through their proxies."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import asynccontextmanager, suppress

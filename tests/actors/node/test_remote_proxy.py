@@ -1,7 +1,5 @@
 """Local supervision of an actor on another node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

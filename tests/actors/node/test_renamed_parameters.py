@@ -1,7 +1,5 @@
 """A node refuses a call with a renamed parameter, but not in a deploy in two steps."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

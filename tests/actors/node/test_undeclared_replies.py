@@ -1,7 +1,5 @@
 """The reply to a message class that is not a `Request` has no declared type."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 from importlib import import_module

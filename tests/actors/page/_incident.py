@@ -1,7 +1,5 @@
 """Actors and schedules that are in trouble."""
 
-from __future__ import annotations
-
 import trio
 
 from actors import Actor, Backoff, Child, Supervisor, handles, one_for_one

@@ -1,7 +1,5 @@
 """A FastAPI application whose middleware sends everyone to a login form before it serves the mounted dashboard."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from contextlib import asynccontextmanager

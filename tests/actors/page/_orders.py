@@ -1,7 +1,5 @@
 """An app whose workflows get stuck in each way, for the tests of `tenure entities` and the Entities tab."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import trio

@@ -1,7 +1,5 @@
 """An actor tree builder and a simulated browser for dashboard tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

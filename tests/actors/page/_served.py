@@ -1,7 +1,5 @@
 """Run a dashboard and send HTTP requests to it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An app whose jobs fail on request, for the tests of the Jobs tab."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 

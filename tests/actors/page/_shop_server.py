@@ -1,7 +1,5 @@
 """A FastAPI application with a failed job and the mounted dashboard. The cookie `user` stands in for a login."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 from fastapi import FastAPI, Request

@@ -1,7 +1,5 @@
 """What a standalone dashboard shows to a client without the token."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

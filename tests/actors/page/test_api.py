@@ -1,7 +1,5 @@
 """The dashboard's JSON API and admin actions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """The dashboard in headless Chromium."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from pathlib import Path

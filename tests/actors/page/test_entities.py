@@ -1,7 +1,5 @@
 """Finding and repairing a stuck workflow, with the dashboard's routes and with `tenure entities`."""
 
-from __future__ import annotations
-
 import json
 import sys
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The Entities tab in headless Chromium."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.page import PageSettings

@@ -1,7 +1,5 @@
 """In an incident, the dashboard hides nothing, and shows no old value as current."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

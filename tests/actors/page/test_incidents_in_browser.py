@@ -1,7 +1,5 @@
 """Incidents in headless Chromium, also on a phone, and on PostgreSQL behind nginx."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

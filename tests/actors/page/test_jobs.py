@@ -1,7 +1,5 @@
 """Access to failed jobs on a standalone dashboard. `tests/actors/aio/test_admin_jobs.py` covers the rest."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

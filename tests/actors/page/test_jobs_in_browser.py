@@ -1,7 +1,5 @@
 """The Jobs tab in headless Chromium, standalone and mounted."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors._jobs.monitor import JobMonitor

@@ -1,7 +1,5 @@
 """Component discovery for `/metrics`."""
 
-from __future__ import annotations
-
 import trio
 
 from actors import open_system

@@ -1,7 +1,5 @@
 """The dashboard's component tabs."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 from typing import Any

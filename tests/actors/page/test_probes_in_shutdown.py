@@ -1,7 +1,5 @@
 """The probes of a dashboard answer while a shutdown drains, and Tenure's own tasks are not blamed for its length."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Tree indexing, sampling rates, history and time slicing."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Row selection and incremental updates for one viewer."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

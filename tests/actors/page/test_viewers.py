@@ -1,7 +1,5 @@
 """Viewers that poll: updates, limits and shutdown."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

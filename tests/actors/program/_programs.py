@@ -1,7 +1,5 @@
 """Run a program in this process, and stop it with a real signal."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """An app in the program of `actors.run`, in each way of opening it. The signals are real, and sent to this process."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import asynccontextmanager
 from functools import partial

@@ -1,7 +1,5 @@
 """A batch fails if it has lost a message whose sender got no error."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

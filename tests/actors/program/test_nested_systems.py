@@ -1,7 +1,5 @@
 """A system inside the block of another, or held by its `enter`, takes part in that one's shutdown."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

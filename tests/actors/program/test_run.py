@@ -1,7 +1,5 @@
 """`actors.run` returns only if its program is complete. The signals here are real, and sent to this process."""
 
-from __future__ import annotations
-
 import logging
 import re
 import signal

@@ -1,7 +1,5 @@
 """Programs in which an assertion fails where Tenure absorbs the exception. Each takes a system."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import trio

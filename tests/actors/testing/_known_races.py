@@ -3,11 +3,9 @@
 `python -m tests.actors.testing._known_races` prints how often `explore` and `simulated` find each one.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import attrs
 import trio
@@ -17,10 +15,7 @@ from actors.testing import open_test_system, run_virtual
 from actors.testing._explore._run_queue import strategy_for
 from actors.testing._explore._schedule_run import ScheduleRunner
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    Program = Callable[[System], Awaitable[None]]
+Program = Callable[[System], Awaitable[None]]
 
 # -- shared actors and helpers
 

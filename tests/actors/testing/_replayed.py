@@ -1,7 +1,5 @@
 """Programs on the virtual clock. As a script, this prints the digest of each one's run for the given seeds."""
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Which of the errors that Tenure absorbs fail a test, and which do not."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager, nullcontext, suppress
 

@@ -1,7 +1,5 @@
 """Which blocking calls take no virtual time, and which cannot stop the clock."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

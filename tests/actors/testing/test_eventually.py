@@ -1,7 +1,5 @@
 """Polling with `eventually`, mostly on the virtual clock."""
 
-from __future__ import annotations
-
 import threading
 import time
 

@@ -1,13 +1,12 @@
 """Schedule exploration, shrinking and replay."""
 
-from __future__ import annotations
-
 import gc
 import inspect
 import itertools
 import re
 import threading
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 import trio
@@ -19,9 +18,6 @@ from lifecycle import leaves
 from tests._scale import scaled
 
 from ._known_races import PLANTED, CarefulDirectory, be_busy, lost_update, old_end
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def failure_of(run: Callable[[], object]) -> tuple[BaseException, dict[str, Any], str]:

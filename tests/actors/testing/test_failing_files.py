@@ -1,21 +1,14 @@
 """I/O error injection with `FailingFiles`."""
 
-from __future__ import annotations
-
 import errno
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from actors import InvalidSetting
 from actors.testing import FailingFiles, FileCall, PowerCut
-from lifecycle import LocalFiles
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from lifecycle import FileLayer
+from lifecycle import FileLayer, LocalFiles
 
 
 def everything(layer: FileLayer, place: Path) -> None:

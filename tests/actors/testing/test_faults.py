@@ -1,9 +1,8 @@
 """Fault plans and their effects on class and function actors."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import attrs
 import pytest
@@ -31,9 +30,6 @@ from actors import (
     one_for_one,
 )
 from actors.testing import Fault, FaultPlan, InjectedCrash, open_probe, open_test_system, run_virtual, simulated
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 @attrs.frozen

@@ -1,14 +1,12 @@
 """The pytest fixtures. Expected failures run in a separate pytest session."""
 
-from __future__ import annotations
-
 import os
 import random
 import re
 import subprocess
 import sys
 from importlib.metadata import entry_points
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import attrs
 import pytest
@@ -17,9 +15,6 @@ import trio
 import actors.testing
 from actors import Actor, Request, System, handles
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.system
 

@@ -1,7 +1,5 @@
 """A test that would never end fails: beside a periodic timer, or with a thread that ignores its stop."""
 
-from __future__ import annotations
-
 import threading
 import time
 

@@ -1,7 +1,5 @@
 """The pytest plugin leaves suites that do not use Tenure alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.actors.testing.test_fixtures import run_pytest

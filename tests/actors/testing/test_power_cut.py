@@ -1,22 +1,16 @@
 """`PowerCut` generates every possible crash state, and never loses synced data."""
 
-from __future__ import annotations
-
 import random
 import threading
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import assume, given, settings, strategies as st
 
 from actors import InvalidSetting
 from actors.testing import CutState, PowerCut, PowerCutFailed
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from lifecycle import FileLayer, OpenFile
+from lifecycle import FileLayer, OpenFile
 
 DATA = Path("/data")
 A, B = DATA / "a", DATA / "b"

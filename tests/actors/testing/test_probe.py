@@ -1,7 +1,5 @@
 """Test probes."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 import trio

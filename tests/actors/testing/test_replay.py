@@ -1,7 +1,5 @@
 """On the virtual clock, one seed gives one run, and a failure names the inputs that the seed does not control."""
 
-from __future__ import annotations
-
 import gc
 import json
 import re

@@ -1,7 +1,5 @@
 """The explorer's sans-I/O run queue and strategies."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeded scheduling and the virtual clock."""
 
-from __future__ import annotations
-
 import linecache
 import random
 import re

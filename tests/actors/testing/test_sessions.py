@@ -1,7 +1,5 @@
 """The verdicts of whole pytest sessions without any settings, also of tests that use none of the kit's fixtures."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`@simulated`: a fresh clock, system and run for each example."""
 
-from __future__ import annotations
-
 import inspect
 import traceback
 

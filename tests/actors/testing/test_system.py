@@ -1,8 +1,6 @@
 """The exit checks of `open_test_system`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import attrs
 import pytest
@@ -10,9 +8,6 @@ import trio
 
 from actors import Actor, ActorCrashed, Child, Inbox, Request, RestartLimitExceeded, System, handles, one_for_one
 from actors.testing import UncleanSystem, open_probe, open_test_system, run_virtual
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 
 @attrs.frozen

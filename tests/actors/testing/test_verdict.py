@@ -1,7 +1,5 @@
 """A test system fails a test that was cut short, or in which an assertion failed unseen."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

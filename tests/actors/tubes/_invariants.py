@@ -1,19 +1,12 @@
 """Invariants that hold for a job store between any two calls."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Sequence
 from math import inf
-from typing import TYPE_CHECKING
 
-from actors.tubes._job_store._job import URGENT, rank
+from actors.tubes._job_store._job import URGENT, Job, rank
 from actors.tubes._job_store._job_queues import SAFETY_MARGIN, SLACK
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from actors.tubes._job_store._job import Job
-    from actors.tubes._job_store._store import TubeStore
-    from actors.tubes._job_store._tube import ClientState, Tube
+from actors.tubes._job_store._store import TubeStore
+from actors.tubes._job_store._tube import ClientState, Tube
 
 
 def check(store: TubeStore, guests: Collection[ClientState]) -> None:

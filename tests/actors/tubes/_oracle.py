@@ -1,14 +1,13 @@
 """The reference server, Debian's beanstalkd 1.12. See `differential` for the comparisons."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
 import subprocess
 import time
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Self
 
 import pytest
 import trio
@@ -16,10 +15,6 @@ import trio
 from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests.leases._etcd import _bound_to_this_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from typing import Self
 
 READY = 30.0  # timeout for each wait, in seconds
 

@@ -1,7 +1,5 @@
 """Fixtures for the tests that compare with beanstalkd."""
 
-from __future__ import annotations
-
 import pytest
 
 from ._oracle import require_beanstalkd

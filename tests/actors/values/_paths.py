@@ -1,7 +1,5 @@
 """Store or load paths in a job, an entity and a channel, with any release: `_paths.py COMMAND [register]`."""
 
-# ruff: noqa: I002
-
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Enqueue or run one job, with the code of any release: `_versions.py URL enqueue|run`."""
 
-# ruff: noqa: I002
-
 import enum
 import sys
 from dataclasses import dataclass

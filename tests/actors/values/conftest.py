@@ -1,7 +1,5 @@
 """Fixtures for the tests of stored values."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """Ordinary values are accepted, and a refusal gives the value's path and a remedy."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import inspect

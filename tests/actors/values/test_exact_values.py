@@ -1,6 +1,5 @@
 """A value comes back equal on each stored and remote route, or is refused."""
 
-# ruff: noqa: I002
 # The classes that the tests build need annotations that are objects.
 
 import threading

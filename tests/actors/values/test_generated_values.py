@@ -1,6 +1,5 @@
 """A generated value is loaded as it was sent, apart from the documented conversions, or is refused at once."""
 
-# ruff: noqa: I002
 # The generated classes need annotations that are objects.
 
 import dataclasses

@@ -1,7 +1,5 @@
 """A value that is too large is refused before it is copied, and one that fits is not."""
 
-from __future__ import annotations
-
 import tracemalloc
 import zlib
 from collections import OrderedDict

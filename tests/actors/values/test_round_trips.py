@@ -1,6 +1,5 @@
 """Hypothesis sends values of all supported kinds over each stored and remote route."""
 
-# ruff: noqa: I002
 # Hypothesis builds the values from annotations that are objects.
 
 import enum

@@ -1,7 +1,5 @@
 """A secret reaches its handler, and no listing, error or log shows it."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import logging

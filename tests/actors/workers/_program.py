@@ -1,7 +1,5 @@
 """A worker process that runs on this version and on 0.1.0 with entities or later. It prints each job that it starts."""
 
-from __future__ import annotations
-
 import math
 import os
 import signal

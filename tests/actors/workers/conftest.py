@@ -1,7 +1,5 @@
 """One interface to a channel and a tube, so that each test runs on both workers."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 

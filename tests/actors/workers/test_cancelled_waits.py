@@ -1,7 +1,5 @@
 """A worker that waits after an error which it has dealt with does not report that error again when it is killed."""
 
-from __future__ import annotations
-
 import trio
 
 from actors import open_system

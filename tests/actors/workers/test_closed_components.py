@@ -1,7 +1,5 @@
 """A job is not given up because the shutdown has closed a component that its handler uses."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Redelivery after crashes: full concurrency first, and isolation only on evidence."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The contract between a worker and its handler: each way to be called, and each way out."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import sys

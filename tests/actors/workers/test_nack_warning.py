@@ -1,7 +1,5 @@
 """A worker says when its handler's `nack` has used up a message's deliveries, and why the backoff did not apply."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """The rules of `pause_on`, on a model of a worker and its queue with random settings."""
 
-from __future__ import annotations
-
 import heapq
 from dataclasses import dataclass, field
 from itertools import count

@@ -1,7 +1,5 @@
 """`pause_on=` of `ChannelWorker` and `TubeWorker`. `test_outage.py` tries the rules with many more settings."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Workers of this version and of earlier releases take over from each other, with a job that kills them."""
 
-from __future__ import annotations
-
 import math
 import sys
 

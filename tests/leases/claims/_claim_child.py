@@ -3,8 +3,6 @@
 It writes events to stdout as JSON lines, and reads the commands *check*, *write VALUE* (fenced) and *leave* from stdin.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,9 +1,7 @@
 """Claims, mutexes and elections on every backend."""
 
-from __future__ import annotations
-
-from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
+from collections.abc import AsyncGenerator, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 
 import pytest
 import trio
@@ -16,7 +14,9 @@ from leases import (
     ClaimLost,
     ClaimTaken,
     CompareFailed,
+    CoordinationStore,
     Election,
+    HeldClaim,
     Leader,
     LeaseNotFound,
     Mutex,
@@ -24,13 +24,7 @@ from leases import (
 )
 from tests.leases._claimants import Process, keys, running
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore, HeldClaim
-
-    Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
+Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
 
 TTL = 2
 

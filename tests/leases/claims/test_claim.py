@@ -1,7 +1,5 @@
 """Claim acquisition, ordering, fencing, loss and release."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import math

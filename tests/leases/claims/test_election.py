@@ -1,7 +1,5 @@
 """Leader election and observation."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,27 +1,21 @@
 """Claims under cancellation, lost and late replies, and broken watches."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from contextlib import AsyncExitStack
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import pytest
 import trio
 import trio.testing
 from hypothesis import event, given, settings, strategies as st
 
-from leases import NO_LEASE, ClaimLost, ClaimTaken, HoldingError, MemoryClient, Put, StoreError
-from leases.memory import MemoryFaults, MemoryStore
+from leases import NO_LEASE, Claim, ClaimLost, ClaimTaken, HeldClaim, HoldingError, MemoryClient, Put, StoreError
+from leases.memory import FaultKind, MemoryFaults, MemoryStore
 from tests._scale import FULL, scaled
 from tests.leases._claimants import TTL, Process, keys, process
-
-if TYPE_CHECKING:
-    from leases import Claim, HeldClaim
-    from leases.memory import FaultKind
 
 # -- cancellation
 

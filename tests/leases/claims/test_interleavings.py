@@ -1,22 +1,17 @@
 """Mutual exclusion and cleanup under different task schedules."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
 
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import explored
+from leases import MemoryClient
 from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
 
-if TYPE_CHECKING:
-    from actors import System
-    from leases import MemoryClient
-
-    Holding = list[tuple[str, int]]
+Holding = list[tuple[str, int]]
 
 
 async def hold(claimant: Process[MemoryClient], holding: Holding, tokens: list[int]) -> None:

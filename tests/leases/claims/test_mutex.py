@@ -1,19 +1,12 @@
 """Mutex fairness, reentrancy and fencing."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 import trio.testing
 
-from leases import NO_LEASE, ClaimLost, CompareFailed, MemoryClient, Mutex, MutexReentered, Put
+from leases import NO_LEASE, ClaimLost, CompareFailed, HeldClaim, MemoryClient, Mutex, MutexReentered, Put
 from leases.memory import MemoryStore
 from tests.leases._claimants import TTL, Process, keys, process
-
-if TYPE_CHECKING:
-    from leases import HeldClaim
 
 
 def mutex(process: Process[MemoryClient], name: str = "ledger") -> Mutex:

@@ -1,25 +1,19 @@
 """Claim failover between real processes on etcd."""
 
-from __future__ import annotations
-
 import signal
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
 
 from actors.testing import eventually
-from leases import LeaseNotFound, StoreLimits
+from leases import CoordinationStore, LeaseNotFound, StoreLimits
 from tests._subprocess import Child
+from tests.leases._etcd import EtcdServer
 
 from ._claim_child import OFFSET
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import CoordinationStore
-    from tests.leases._etcd import EtcdServer
 
 pytest.importorskip("leases.etcd")
 

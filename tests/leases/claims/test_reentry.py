@@ -1,7 +1,5 @@
 """A task never waits in silence for a lock that it holds."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """A holder whose key a restore has removed loses its claim, although its lease survives."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

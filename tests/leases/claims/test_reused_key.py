@@ -1,7 +1,5 @@
 """Contenders that share a lease share a key, so only the token tells an earlier one from its successor."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Wait queue ordering and the claim record format."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, strategies as st
 

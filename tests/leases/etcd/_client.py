@@ -1,11 +1,9 @@
 """Calls through either etcd transport."""
 
-from __future__ import annotations
-
 import sys
 import traceback
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 import pytest
 import trio
@@ -16,16 +14,10 @@ from leases._net._endpoint import Endpoint
 from leases.etcd import _etcd3py_session
 from leases.etcd._etcd3py import Etcd3Py
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import SentUnanswered
+from leases.etcd._http import PooledConnection
+from leases.etcd._protocol import CallKind, SentUnanswered
 
 from ._fake_server import Peer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractAsyncContextManager
-
-    from leases.etcd._http import PooledConnection
-    from leases.etcd._protocol import CallKind
 
 SOON = 5.0
 

@@ -1,12 +1,10 @@
 """A fake etcd that sends scripted bytes over loopback or in-memory streams."""
 
-from __future__ import annotations
-
 import base64
 import json
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -16,9 +14,6 @@ from leases._net._endpoint import Endpoint
 from leases.etcd._gateway import Gateway
 from leases.etcd._protocol import HttpStatusError
 from leases.etcd._rpc_client import CallSettings, RpcClient
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
 
 
 @attrs.frozen

@@ -1,11 +1,9 @@
 """Authentication: shared logins, token refresh and rejected credentials."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -17,18 +15,13 @@ from leases._net._credentials import Credentials
 from leases._net._endpoint import Endpoint
 from leases.etcd._authenticator import REJECTION_CACHE_SECONDS
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import HttpStatusError, SentUnanswered
+from leases.etcd._protocol import CallKind, HttpStatusError, SentUnanswered
 from leases.etcd._rpc_client import _ROUNDS, RpcClient
 from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
 from tests.leases._etcd import EtcdServer
 from tests.leases._etcd_queries import EtcdFailed
 
 from ._fake_server import b64, refusal
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
-
-    from leases.etcd._protocol import CallKind
 
 A = Endpoint("a.test", 2379)
 SECRET = "correct horse"

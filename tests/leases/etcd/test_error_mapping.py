@@ -1,7 +1,5 @@
 """Mapping of etcd 3.4, 3.5 and 3.6 errors to exceptions."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The etcd3-py transport: failure classification and thread cleanup."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess
@@ -9,7 +7,7 @@ import sys
 import threading
 import types
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
@@ -28,10 +26,6 @@ from tests.leases._etcd import EtcdServer
 
 from ._client import Client, busy_threads, client, talking
 from ._fake_server import Peer, answer, b64, chunked, sending
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 LARGE = b'"%s"' % (b"x" * 16_000_000)
 """A body larger than all socket buffers."""

@@ -1,10 +1,9 @@
 """Regression tests for etcd failure recovery."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -25,15 +24,10 @@ from leases import (
     open_leases,
 )
 from tests._clocks import real_time
-from tests.leases._etcd import EtcdCluster
+from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._simulated_processes import running_hub
 
 from ._fake_server import Peer, Request, answer, header
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from tests.leases._etcd import EtcdServer
 
 RPC = pytest.mark.parametrize("rpc", ["gateway", "etcd3py", None])
 

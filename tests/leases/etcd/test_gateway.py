@@ -1,12 +1,10 @@
 """The native transport: connection pooling, limits and TLS."""
 
-from __future__ import annotations
-
 import ssl
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -23,10 +21,6 @@ from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdServer
 
 from ._fake_server import Peer, Request, answer, chunked, sending
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
 
 ENDPOINT = Endpoint("etcd.test", 2379)
 

@@ -1,10 +1,8 @@
 """The native HTTP/1.1 connection and the JSON stream parser. See also test_transports.py."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
@@ -19,9 +17,6 @@ from leases.etcd._json_stream import InvalidJsonStream, JsonSplitter, split_obje
 from leases.etcd._protocol import SentUnanswered
 
 from ._fake_server import Peer, answer, chunked, sending
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
 
 ENDPOINT = Endpoint("etcd.test", 2379)
 

@@ -1,14 +1,12 @@
 """Batched lease renewal and quorum confirmation on etcd."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
 import threading
 import time
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 import hypothesis
 import pytest
@@ -26,10 +24,6 @@ from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import Peer, Request, answer, b64, calls_to, chunked, header
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
-    from contextlib import AbstractAsyncContextManager
 
 A, B = Endpoint("a.test", 2379), Endpoint("b.test", 2379)
 LEASES = [2**62 + number for number in range(50)]

@@ -3,13 +3,12 @@
 etcd 3.5.0 to 3.5.6 can crash if a client disconnects during a read-only transaction, so the store must not send one.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 import pytest
 import trio
+import trio.testing
 
 from leases import (
     NO_LEASE,
@@ -25,19 +24,12 @@ from leases import (
     StoreLimits,
     StoreUnavailable,
 )
-from leases.etcd._protocol import SentUnanswered
+from leases.etcd._protocol import CallKind, SentUnanswered
 from leases.etcd._rpc_client import RpcClient
 from tests._scale import scaled
 from tests.leases._etcd import EtcdServer
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    import trio.testing
-
-    from leases.etcd._protocol import CallKind
-
-    Call = Callable[[EtcdStore], Awaitable[object]]
+Call = Callable[[EtcdStore], Awaitable[object]]
 
 LIMITS = StoreLimits(min_ttl=2)
 RANGE, TXN = "/v3/kv/range", "/v3/kv/txn"

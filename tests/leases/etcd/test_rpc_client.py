@@ -1,12 +1,10 @@
 """Endpoint failover, retries, timeouts and error reporting."""
 
-from __future__ import annotations
-
 import logging
 import random
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING
 
 import hypothesis
 import pytest
@@ -19,18 +17,13 @@ from leases import _errors
 from leases._errors import NotSent
 from leases._net._endpoint import Endpoint
 from leases.etcd._gateway import Gateway
-from leases.etcd._protocol import CONCURRENCY, HttpStatusError, ResponseTooLarge, SentUnanswered
+from leases.etcd._http import PooledConnection
+from leases.etcd._protocol import CONCURRENCY, CallKind, HttpStatusError, ResponseTooLarge, SentUnanswered
 from leases.etcd._rpc_client import MAX_BACKOFF, CallSettings, EndpointSelector, RpcClient
 from tests._clocks import real_time
 from tests.leases._etcd import EtcdCluster, EtcdServer
 
 from ._fake_server import b64, refusal
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases.etcd._http import PooledConnection
-    from leases.etcd._protocol import CallKind
 
 A, B, C = (Endpoint(name, 2379) for name in ("a.test", "b.test", "c.test"))
 

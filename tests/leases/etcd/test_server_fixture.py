@@ -1,7 +1,5 @@
 """The servers, the proxy and the certificates that the tests of leases use."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
@@ -9,8 +7,8 @@ import ssl
 import subprocess
 import sys
 import time
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -22,10 +20,7 @@ from tests.leases._etcd import EtcdCluster, EtcdServer, find_etcd, require_etcd,
 from tests.leases._etcd_queries import EtcdFailed
 from tools.conformance import ROOT
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    Connect = Callable[[str], Awaitable[trio.SocketStream]]
+Connect = Callable[[str], Awaitable[trio.SocketStream]]
 
 KEY = "YQ=="  # "a" in base64
 

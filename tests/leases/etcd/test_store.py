@@ -1,11 +1,10 @@
 """Behavior specific to etcd: startup errors, resource cleanup and cluster failover."""
 
-from __future__ import annotations
-
 import os
 import threading
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
@@ -32,6 +31,7 @@ from leases import (
     StoreUrlInvalid,
     ValueTooLarge,
 )
+from leases.etcd._protocol import CallKind
 from leases.etcd._rpc_client import RpcClient
 from tests._clocks import real_time
 from tests._ports import free_port
@@ -40,12 +40,6 @@ from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer, store_url
 
 from ._fake_server import Peer, answer, b64, sending
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
-    from pathlib import Path
-
-    from leases.etcd._protocol import CallKind
 
 LIMITS = StoreLimits(min_ttl=2)
 RPC = pytest.mark.parametrize("rpc", ["gateway", "etcd3py", None])

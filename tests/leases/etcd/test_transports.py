@@ -1,12 +1,10 @@
 """Behavior that the native transport and the etcd3-py transport share."""
 
-from __future__ import annotations
-
 import os
 import threading
 import traceback
 from functools import partial
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
@@ -23,15 +21,10 @@ from leases.etcd._protocol import HttpStatusError, ResponseTooLarge, SentUnanswe
 from tests._ports import free_port
 from tests._scale import scaled
 from tests.leases._certificates import Certificates
-from tests.leases._etcd import EtcdServer
+from tests.leases._etcd import Binary, EtcdServer
 
 from ._client import busy_threads, client, talking
 from ._fake_server import Peer, answer, chunked, sending
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.leases._etcd import Binary
 
 Transport = type[Gateway] | type[Etcd3Py]
 

@@ -1,7 +1,5 @@
 """Parsing, validation and redaction of etcd URLs."""
 
-from __future__ import annotations
-
 import pytest
 
 from leases import EtcdStore, StoreUrlInvalid

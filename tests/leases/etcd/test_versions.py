@@ -1,7 +1,5 @@
 """Loading etcd3-py, and differences between etcd versions."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,12 +1,10 @@
 """Event delivery, resumption and failures of etcd watches."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading
-from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 import hypothesis
 import pytest
@@ -20,19 +18,13 @@ from leases._net._endpoint import Endpoint
 from leases.etcd import _watch
 from leases.etcd._gateway import Gateway
 from leases.etcd._rpc_client import CallSettings, RpcClient
-from leases.etcd._watch import ClusterIdTracker, WatchRange, open_watch
+from leases.etcd._watch import ClusterIdTracker, EtcdWatch, WatchRange, open_watch
 from tests._clocks import real_time
 from tests._scale import scaled
 from tests.leases._etcd import EtcdCluster, EtcdServer
 from tests.leases._proxy import open_proxy
 
 from ._fake_server import Peer, Request, answer, b64, calls_to, header
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from leases.etcd._watch import EtcdWatch
 
 A, B = Endpoint("a.test", 2379), Endpoint("b.test", 2379)
 PREFIX = WatchRange(b"p/", b"p0", 2, "", after=10)

@@ -1,7 +1,5 @@
 """A process that allocates IDs on request: `python -m tests.leases.ids._cache_child URL DIRECTORY`."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,11 +1,10 @@
 """ID uniqueness on every backend and under injected faults."""
 
-from __future__ import annotations
-
 import itertools
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -15,7 +14,10 @@ from hypothesis import event, given, settings, strategies as st
 from actors.testing import eventually
 from leases import (
     NO_LEASE,
+    Action,
     ArgumentRefused,
+    Compare,
+    CoordinationStore,
     IdAllocator,
     IdCounterBound,
     IdsClosed,
@@ -26,22 +28,16 @@ from leases import (
     OutcomeUnknown,
     StoreError,
     StoreUnavailable,
+    TransactionResult,
 )
 from leases._ids._allocator import MAX_ATTEMPTS, MAX_IDS, MAX_READ_BACKS
 from leases._ids._block import IdRewind
-from leases.memory import MemoryFaults, MemoryStore
+from leases.memory import FaultKind, MemoryFaults, MemoryStore
 from tests._scale import scaled
 from tests.leases._backends import MEMORY, Backend
 from tests.leases._recording import StoreLog
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import Action, Compare, CoordinationStore, TransactionResult
-    from leases.memory import FaultKind
-
-    Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
+Factory = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
 
 TTL = 2
 

@@ -1,24 +1,17 @@
 """The allocator state machine and the counter format."""
 
-from __future__ import annotations
-
 from copy import copy
 from random import Random
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
 from hypothesis import HealthCheck, event, given, settings, strategies as st
 
-from leases import ArgumentRefused, IdCounterBound, KeyValue, NewerFormat, StoreError
-from leases._ids._block import AllocatorState, CachedIds, IdBlock, IdRewind
+from leases import ArgumentRefused, Compare, IdCounterBound, KeyValue, NewerFormat, StoreError
+from leases._ids._block import AllocatorState, CachedIds, IdBlock, IdReservation, IdRewind
 from leases._ids._counter import COUNTER_FORMAT, MAX_ID, MAX_NONCES, CounterLocation, IdCounter, counter_key
 from tests._scale import scaled
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from leases import Compare
-    from leases._ids._block import IdReservation
 
 FORMATS = ROOT / "tests" / "formats" / "ids-1"
 PLACE = CounterLocation("memory:1", "ids/orders", 0)

@@ -1,14 +1,12 @@
 """The ID cache under concurrent access, crashes, corruption and full disks."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os
 import shutil
 import sys
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -24,6 +22,7 @@ from lifecycle import (
     DirectoryInUse,
     EnvelopeCorrupt,
     EnvelopeUnreadable,
+    FileLayer,
     FormatTooNew,
     LifecycleError,
     LocalFiles,
@@ -36,11 +35,6 @@ from tests._subprocess import Child
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle import FileLayer
 
 LAYER = LocalFiles()
 FORMAT = ROOT / "tests" / "formats" / "kept-ids-1"

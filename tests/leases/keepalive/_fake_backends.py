@@ -1,22 +1,15 @@
 """A scriptable lease backend and a store wrapper that records calls."""
 
-from __future__ import annotations
-
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 import attrs
 import trio
 
-from leases import LeaseManager, StoreClosed, StoreLimits, StoreUnavailable
+from leases import KeepaliveSettings, LeaseManager, StoreClosed, StoreLimits, StoreUnavailable
 from lifecycle._util._background import running as beside
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import KeepaliveSettings
 
 Answers = dict[int, float]
 Behaviour = Callable[["FakeBackend", Collection[int]], Awaitable[Answers]]

@@ -1,7 +1,5 @@
 """Lease handles: check, blocks, callbacks, release; on the virtual clock."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

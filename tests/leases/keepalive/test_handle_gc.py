@@ -1,26 +1,19 @@
 """Handle release through garbage collection, cancellation and exceptions, in any thread."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import weakref
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import pytest
 import trio
 import trio.lowlevel
 from trio.testing import MockClock
 
-from leases import LeaseManager, LeaseNotFound, LeaseReleased
+from leases import LeaseHandle, LeaseManager, LeaseNotFound, LeaseReleased
 from leases.memory import MemoryStore
 
 from ._fake_backends import FakeBackend, Recorder, running
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from leases import LeaseHandle
 
 TTL = 90
 CADENCE = TTL / 3

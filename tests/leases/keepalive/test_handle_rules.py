@@ -1,7 +1,5 @@
 """Every object that attaches keys to a lease holds a handle to it."""
 
-from __future__ import annotations
-
 import ast
 import gc
 from pathlib import Path

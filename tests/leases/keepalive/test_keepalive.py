@@ -1,7 +1,5 @@
 """Renewal intervals, batching, backoff and loss detection, in virtual time."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Collection

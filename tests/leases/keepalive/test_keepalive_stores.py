@@ -1,21 +1,15 @@
 """Leases kept alive on every store: embedded, and etcd over each transport."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
 from actors.testing import eventually
-from leases import KeepaliveSettings, LeaseLost, LeaseManager, LeaseNotFound
+from leases import CoordinationStore, KeepaliveSettings, LeaseLost, LeaseManager, LeaseNotFound
+from leases.memory import MemoryStore
 
 from ._fake_backends import Recorder, running
-
-if TYPE_CHECKING:
-    from leases import CoordinationStore
-    from leases.memory import MemoryStore
 
 TTL = 3  # seconds, in real time on etcd
 MARGIN = 0.3

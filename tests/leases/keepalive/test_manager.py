@@ -1,7 +1,5 @@
 """Lease manager registration, grants, restart and shutdown, in virtual time."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from types import SimpleNamespace

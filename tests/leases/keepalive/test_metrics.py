@@ -1,21 +1,15 @@
 """Prometheus metrics of the lease manager."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 import trio.testing
 from prometheus_client import generate_latest
+from trio.testing import MockClock
 
 from leases import LeaseMetrics
 from tests._prometheus import numbers_of
 
 from ._fake_backends import FakeBackend, fail, running
-
-if TYPE_CHECKING:
-    from trio.testing import MockClock
 
 
 def parsed(metrics: LeaseMetrics) -> dict[str, float]:

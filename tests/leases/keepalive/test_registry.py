@@ -1,7 +1,5 @@
 """The keepalive registry by itself: no clock, no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from random import Random
 

@@ -1,13 +1,11 @@
 """Property tests of the registry under random delays, lost messages, crashes and releases."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable, Collection
 from heapq import heappop, heappush
 from itertools import count
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -15,12 +13,7 @@ from hypothesis import given, strategies as st
 
 from leases import KeepaliveSettings, StoreLimits, StoreUnavailable
 from leases._keepalive._registry import Registry
-from leases._keepalive._registry_entry import REBUILD_SLACK
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from leases._keepalive._registry_entry import HandleState, Renewal
+from leases._keepalive._registry_entry import REBUILD_SLACK, HandleState, Renewal
 
 SETTINGS = KeepaliveSettings(batch=3, concurrency=5, per_backend=2)
 NEAR = 1e-5

@@ -1,7 +1,5 @@
 """The member record format and the roster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

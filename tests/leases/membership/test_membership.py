@@ -1,10 +1,8 @@
 """Joining, updating, leaving and rejoining a cluster."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -24,6 +22,7 @@ from leases import (
     MemberInfo,
     Members,
     Membership,
+    MemoryClient,
     OutcomeUnknown,
     RecordDamaged,
     Resynced,
@@ -37,11 +36,6 @@ from leases import (
 from leases._membership._member import member_key
 from leases.memory import MemoryStore
 from tests.leases._simulated_processes import running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import MemoryClient
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

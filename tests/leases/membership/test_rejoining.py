@@ -1,7 +1,5 @@
 """An ended membership has no effect on its successor, which has the same key if it uses the same lease."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

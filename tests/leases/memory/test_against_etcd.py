@@ -1,18 +1,19 @@
 """Differential tests: random calls give the same results on the embedded store and on other backends."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from random import Random
-from typing import TYPE_CHECKING
+from typing import Any
 
 import attrs
 import pytest
 from msgspec.structs import replace
 
 from leases import (
+    Action,
     Batch,
     Changed,
     Compare,
+    CoordinationStore,
     Delete,
     DeletePrefix,
     Get,
@@ -29,12 +30,6 @@ from leases.memory import MemoryStore
 from tests._scale import scaled
 from tests.leases._backends import ETCD, MEMORY, Backend
 from tests.leases._etcd import EtcdServer
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from leases import Action, CoordinationStore
 
 KEYS = ("a", "a/1", "a/2", "ab", "b", "é", "\uffff", "\U00010000")
 PREFIXES = ("", "a", "a/", "b", "é", "c")

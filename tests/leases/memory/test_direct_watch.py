@@ -1,23 +1,15 @@
 """Synchronous watch delivery in the embedded store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 import trio.testing
+from trio.testing import MockClock
 
-from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, Put, WatchLost
+from leases import NO_LEASE, Batch, Changed, Delete, HubSettings, MemoryClient, Put, WatchLost
 from leases._store._direct_watch import DirectStream
 from leases.memory import MemoryStore
 from leases.memory._cursor import WatchCursor
 from tests.leases._simulated_processes import simulated_process
-
-if TYPE_CHECKING:
-    from trio.testing import MockClock
-
-    from leases import MemoryClient
 
 
 class BatchRecorder:

@@ -1,9 +1,7 @@
 """The embedded engine against a model that keeps a whole copy of the state for every revision."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from random import Random
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -11,6 +9,9 @@ from hypothesis import event, given, settings, strategies as st
 from msgspec.structs import replace
 
 from leases import (
+    Action,
+    Answer,
+    Change,
     Changed,
     Compacted,
     Compare,
@@ -28,15 +29,10 @@ from leases import (
 )
 from leases._store._lease_table import LeaseTable
 from leases.memory import Retention
+from leases.memory._cursor import WatchCursor
 from leases.memory._engine import Engine
 from leases.memory._keyspace import KeyIndex
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases import Action, Answer, Change
-    from leases.memory._cursor import WatchCursor
 
 KEYS = ("a", "a/1", "a/2", "a/\U0010ffff", "ab", "b", "é", "\uffff", "\U00010000")
 PREFIXES = ("", "a", "a/", "a/\U0010ffff", "b", "c", "\U0010ffff")

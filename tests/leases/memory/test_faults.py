@@ -1,36 +1,28 @@
 """Scripted and random fault injection in the embedded store."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 import trio.testing
 from hypothesis import given, settings, strategies as st
+from trio.testing import MockClock
 
 from leases import (
     NO_LEASE,
     ArgumentRefused,
     KeyExists,
     LeaseNotFound,
+    MemoryClient,
     OutcomeUnknown,
     Put,
     StoreBusy,
     StoreUnavailable,
     WatchLost,
 )
-from leases.memory import MemoryFaults, MemoryStore
+from leases.memory import FaultKind, MemoryFaults, MemoryStore, Operation
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from trio.testing import MockClock
-
-    from leases import MemoryClient
-    from leases.memory import FaultKind, Operation
 
 FOREVER = float("inf")
 

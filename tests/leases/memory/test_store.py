@@ -1,13 +1,12 @@
 """The embedded store on the Trio clock: expiry, watches, cancellation, clients and restarts."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 import trio.testing
+from trio.testing import MockClock
 
 from leases import (
     NO_LEASE,
@@ -30,13 +29,7 @@ from leases import (
     WatchLost,
 )
 from leases.memory import MemoryStore, Retention
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from trio.testing import MockClock
-
-    from leases.memory._watch import MemoryWatch
+from leases.memory._watch import MemoryWatch
 
 CALLS: dict[str, Callable[[MemoryClient], Awaitable[object]]] = {
     "status": lambda store: store.status(),

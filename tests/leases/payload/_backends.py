@@ -1,27 +1,19 @@
 """The backends that the conformance suite runs on."""
 
-from __future__ import annotations
-
 import secrets
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import attrs
 
-from leases import EtcdStore, MemoryPayloads, MemoryStore, RedisPayloads, open_payloads
+from leases import EtcdStore, MemoryPayloads, MemoryStore, PayloadStore, RedisPayloads, open_payloads
 from leases.etcd import ETCD_LIMITS
 from leases.payload._coordinated import CoordinatedPayloads
 from leases.payload._memory import MEMORY_PAYLOAD_LIMITS
 from leases.payload._redis._store import REDIS_LIMITS
 
 from .._etcd import EtcdServer, store_url
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import PayloadStore
-
-    from ._redis import RedisServer
+from ._redis import RedisServer
 
 VIRTUAL = ("memory", "coordinated")
 REAL = ("sqlite", "postgres", "redis", "etcd")

@@ -1,19 +1,13 @@
 """A payload store wrapper with fault injection."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal, TypeVar
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import Literal, TypeVar
 
 import attrs
 import trio
 
-from leases import StoreUnavailable
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-
-    from leases import LeaseGrant, LeaseInfo, PayloadStore, PayloadUsage, StoreLimits
-    from leases.payload import Parts
+from leases import LeaseGrant, LeaseInfo, PayloadStore, PayloadUsage, StoreLimits, StoreUnavailable
+from leases.payload import Parts
 
 CallName = Literal["put", "get", "delete", "usage", "names", "grant", "keep_alive", "time_to_live", "revoke"]
 """The operations that support fault injection."""

@@ -3,8 +3,6 @@
 The binary comes from PATH. Each server has its own loopback port and data directory, in memory if possible.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
@@ -15,7 +13,7 @@ import time
 import weakref
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Self
 
 import trio
 
@@ -25,9 +23,6 @@ from tests._ports import free_port
 from tests._temp_dirs import quick_place
 
 from .._etcd import READY, _bound_to_this_process, _end
-
-if TYPE_CHECKING:
-    from typing import Self
 
 Reply = bytes
 

@@ -1,18 +1,13 @@
 """Fixtures for the payload store tests."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+lazy from leases import PayloadStore
+
 from ._backends import REAL, VIRTUAL, Backend
 from ._redis import RedisServer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
-    from leases import PayloadStore
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,5 @@
 """Payloads as keys of a coordination store."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 

@@ -1,7 +1,5 @@
 """The fault-injecting payload store wrapper."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

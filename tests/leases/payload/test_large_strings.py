@@ -1,7 +1,5 @@
 """Splitting large Redis values into pieces and reassembling them."""
 
-from __future__ import annotations
-
 from hypothesis import given, strategies as st
 
 from leases.payload._redis._record import EncodedValue, PartAssembler

@@ -1,7 +1,5 @@
 """Behavior specific to the embedded payload store."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

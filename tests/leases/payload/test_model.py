@@ -1,22 +1,17 @@
 """Model-based tests that compare each payload store with a dictionary."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 import trio.testing
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from leases import LeaseNotFound, MemoryStore, PayloadUsage, RedisPayloads
+from leases import LeaseNotFound, MemoryStore, PayloadStore, PayloadUsage, RedisPayloads
 from leases.payload import MemoryPayloads
 from leases.payload._coordinated import CoordinatedPayloads
 from tests._scale import scaled
 
-if TYPE_CHECKING:
-    from leases import PayloadStore
-
-    from ._redis import RedisServer
+from ._redis import RedisServer
 
 NAMES = st.sampled_from(["a", "a/b", "b", "ü", "+a", "ttl"])
 # Sizes near the threshold at which Redis values are split into chunks.

@@ -1,9 +1,5 @@
 """Payload stores by URL."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
 from leases import (
@@ -17,11 +13,8 @@ from leases import (
 )
 from leases.payload import RedisUrl
 
-from .._etcd import store_url
-
-if TYPE_CHECKING:
-    from .._etcd import EtcdServer
-    from ._redis import RedisServer
+from .._etcd import EtcdServer, store_url
+from ._redis import RedisServer
 
 
 async def test_embedded_is_a_fresh_store_that_is_closed() -> None:

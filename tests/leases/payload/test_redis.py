@@ -1,15 +1,14 @@
 """Redis payload store failure handling, on real servers."""
 
-from __future__ import annotations
-
 import logging
 import ssl
 import sys
 import tracemalloc
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -38,10 +37,6 @@ from tests._scale import scaled
 
 from .._certificates import Certificates
 from ._redis import RedisServer, key
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-    from pathlib import Path
 
 PASSWORD = "a secret, and a good one"
 

@@ -1,7 +1,5 @@
 """Redis failover behind one address and with Sentinel, on real servers."""
 
-from __future__ import annotations
-
 import itertools
 from contextlib import asynccontextmanager, suppress
 from functools import partial

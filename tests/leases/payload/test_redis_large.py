@@ -1,12 +1,10 @@
 """Atomicity of large Redis values under failures."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -14,15 +12,11 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors.testing import eventually
 from leases import LeaseNotFound, PermissionRefused, RecordDamaged, RedisPayloads, StoreFull, StoreUnavailable
+from leases.payload import Parts
 from lifecycle._util._background import running
 from tests.project.tutorial_runner import marked_blocks
 
 from ._redis import RedisServer, key
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases.payload import Parts
 
 SIZES = (300_000, 1_500_000, 5_000_000)  # two single-field values and one with two chunks
 FIELDS = b":8\r\n"  # with one value of each size: the TTL, three records and four data fields

@@ -1,10 +1,7 @@
 """Conformance tests for all payload stores."""
 
-from __future__ import annotations
-
 from array import array
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -15,18 +12,16 @@ from leases import (
     LeaseContractViolation,
     LeaseExists,
     LeaseNotFound,
+    PayloadStore,
     PayloadUsage,
     StoreClosed,
     ValueRefused,
     ValueTooLarge,
 )
+from leases.payload import Parts
 from tests._scale import scaled
 
-if TYPE_CHECKING:
-    from leases import PayloadStore
-    from leases.payload import Parts
-
-    from ._backends import Backend
+from ._backends import Backend
 
 LATE = 20.0  # allowed expiry delay of a real store, in seconds
 

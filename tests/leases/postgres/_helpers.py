@@ -1,7 +1,5 @@
 """Helpers for the tests of the PostgreSQL coordination store."""
 
-from __future__ import annotations
-
 from contextlib import closing, contextmanager, suppress
 
 import psycopg

@@ -1,7 +1,5 @@
 """Fixtures that change how often a store checks for expired leases, missed changes and lost data."""
 
-from __future__ import annotations
-
 import pytest
 
 from leases.postgres import _maintenance

@@ -1,7 +1,5 @@
 """A cancelled call keeps its connection if its statement is short. The slow clock allows for a loaded machine."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

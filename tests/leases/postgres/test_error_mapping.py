@@ -1,7 +1,5 @@
 """Which failed logins are mistakes in the setup, and which are outages."""
 
-from __future__ import annotations
-
 import pytest
 
 from leases import LoginRefused, NotAStore, PermissionRefused, StoreUnavailable, StoreUrlInvalid

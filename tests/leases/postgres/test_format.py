@@ -1,7 +1,5 @@
 """A store in format 1 must open whole in every later release. Never regenerate the fixture, which is a `pg_dump`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The tables stay bounded, and an open snapshot does not add to the work per write."""
 
-from __future__ import annotations
-
 import psycopg
 import pytest
 import trio

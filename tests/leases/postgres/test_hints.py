@@ -1,7 +1,5 @@
 """The policy that decides when a writer notifies watchers, and when it relies on their polling."""
 
-from __future__ import annotations
-
 from math import inf
 from random import Random
 

@@ -1,7 +1,5 @@
 """Leases follow the database's clock, and a paused or killed client blocks nobody."""
 
-from __future__ import annotations
-
 import signal
 import tempfile
 from pathlib import Path

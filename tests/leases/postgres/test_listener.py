@@ -1,7 +1,5 @@
 """A LISTEN connection that has gone silent is replaced, and no other is."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """Restarts, failovers and restores, under a running application."""
 
-from __future__ import annotations
-
 import math
 import os
 import signal

@@ -1,7 +1,5 @@
 """Settings that an administrator can make for a server, a database or a role, and a server that rejects NOTIFY."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """libpq's services and lists of hosts, and the identity of the store that they lead to."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import asynccontextmanager, suppress

@@ -1,7 +1,5 @@
 """Poolers, privileges, schemas, the connection limit, and mistakes in the setup."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import AsyncExitStack
 from dataclasses import dataclass

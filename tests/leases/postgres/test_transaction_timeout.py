@@ -1,7 +1,5 @@
 """The server's `transaction_timeout` does not end a write, on a direct connection or behind a pooler."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Watches and history on PostgreSQL: order, gaps, hints, and agreement with the memory store."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 from random import Random
 

@@ -1,7 +1,5 @@
 """Programs that the tests run in other processes: `python _child.py FUNCTION ARGUMENT...`."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

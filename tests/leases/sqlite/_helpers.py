@@ -1,7 +1,5 @@
 """Child processes and direct access to the database file."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import subprocess

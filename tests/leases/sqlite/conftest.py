@@ -1,7 +1,5 @@
 """Fixtures for the SQLite store."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """Leases across restarts, reboots and wall-clock jumps."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A process that forks while it has a store open."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

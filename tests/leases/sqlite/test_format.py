@@ -1,7 +1,5 @@
 """A file in format 1 must open whole in every later release. Never regenerate the fixture."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

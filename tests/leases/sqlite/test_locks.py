@@ -1,7 +1,5 @@
 """A process that reads its own files, and so loses its POSIX locks at the worst moments."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import sqlite3

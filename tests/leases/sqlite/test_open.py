@@ -1,7 +1,5 @@
 """URLs, and files that are not usable stores."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

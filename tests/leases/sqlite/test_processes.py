@@ -1,7 +1,5 @@
 """Processes that share a file and are killed, paused or out of disk space."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Group commit, compaction, watches and a hung disk."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from contextlib import AsyncExitStack

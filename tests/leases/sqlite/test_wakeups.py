@@ -1,7 +1,5 @@
 """Watches receive commits from other connections, both with inotify and with polling."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

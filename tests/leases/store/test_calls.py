@@ -1,8 +1,8 @@
 """Store conformance: identity, closing, cancellation and concurrency."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, cast
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from typing import cast
 
 import pytest
 import trio
@@ -21,15 +21,10 @@ from leases import (
     StoreClosed,
     StoreUnavailable,
 )
+from tests.leases._backends import Backend
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from tests.leases._backends import Backend
-
-    Open = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
-    Call = Callable[[CoordinationStore], Awaitable[object]]
+Open = Callable[[str], AbstractAsyncContextManager[CoordinationStore]]
+Call = Callable[[CoordinationStore], Awaitable[object]]
 
 
 async def watch(store: CoordinationStore) -> None:

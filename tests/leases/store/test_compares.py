@@ -1,15 +1,8 @@
 """Store conformance: transaction comparisons."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
-from leases import NO_LEASE, Compare
-
-if TYPE_CHECKING:
-    from leases import ComparedField, CoordinationStore, Relation
+from leases import NO_LEASE, Compare, ComparedField, CoordinationStore, Relation
 
 
 async def holds(store: CoordinationStore, *compares: Compare) -> bool:

@@ -1,19 +1,12 @@
 """Store conformance: lease expiry. The cases run concurrently to share the wait."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 import pytest
 import trio
 
 from actors.testing import eventually
-from leases import NO_LEASE, LeaseNotFound, Put, Removed
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from leases import CoordinationStore
+from leases import NO_LEASE, CoordinationStore, LeaseNotFound, Put, Removed
 
 TTL = 2
 LATE = 20.0  # allowed expiry delay of a loaded server, in seconds

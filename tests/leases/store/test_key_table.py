@@ -1,12 +1,10 @@
 """The key table, and an audit of every object's keys, leases and deletions against it."""
 
-from __future__ import annotations
-
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from itertools import combinations, product
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -26,6 +24,7 @@ from leases import (
     Election,
     IdAllocator,
     KeyExists,
+    LeaseHandle,
     LeaseNotFound,
     MemberInfo,
     MemoryClient,
@@ -40,14 +39,9 @@ from leases._membership._member import member_key
 from leases.memory import MemoryStore
 from tests.leases._backends import Backend
 from tests.leases._claimants import TTL, Process, running
+from tests.leases._etcd import EtcdServer
 from tests.leases._key_tables import GIVEN, LEASE_KEYS, OWN, KeyNotInTable, KeyRule, KeyTable
 from tests.leases._recording import RecordingStore, StoreLog, Violation
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import LeaseHandle
-    from tests.leases._etcd import EtcdServer
 
 CLAIMS, MEMBERS, IDS = "claims/{name...}/{lease}", "members/{cluster}/{name}/{lease}", "ids/{name...}"
 

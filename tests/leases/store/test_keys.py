@@ -1,15 +1,16 @@
 """Conformance of stores: keys and values, written and read one at a time."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
 from random import Random
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import pytest
 
 from leases import (
     NO_LEASE,
     ArgumentRefused,
+    CoordinationStore,
     KeyExists,
     KeyValue,
     LeaseContractViolation,
@@ -17,12 +18,6 @@ from leases import (
     ValueRefused,
     ValueTooLarge,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore
 
 HIGHEST = "\U0010ffff"
 REFUSED: list[object] = ["", "\ud800", "a\udfffb", "x" * 4097, "é" * 2049, b"bytes", 7, None]

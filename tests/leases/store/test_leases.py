@@ -1,18 +1,21 @@
 """Store conformance: granting, renewing and revoking leases."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Any
 
 import pytest
 
-from leases import NO_LEASE, ArgumentRefused, LeaseContractViolation, LeaseExists, LeaseNotFound, Put, Removed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import CoordinationStore
+from leases import (
+    NO_LEASE,
+    ArgumentRefused,
+    CoordinationStore,
+    LeaseContractViolation,
+    LeaseExists,
+    LeaseNotFound,
+    Put,
+    Removed,
+)
 
 TTL = 1000
 

@@ -1,15 +1,14 @@
 """Store conformance: lost replies and broken connections."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
 from leases import (
     NO_LEASE,
+    CoordinationStore,
     Delete,
     KeyExists,
     LeaseExists,
@@ -22,15 +21,10 @@ from leases import (
 from tests._clocks import real_time
 from tests._ports import free_port
 from tests._scale import scaled
+from tests.leases._backends import Backend
 from tests.leases._proxy import TcpProxy, open_proxy
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from leases import CoordinationStore
-    from tests.leases._backends import Backend
-
-    Call = Callable[[CoordinationStore], Awaitable[object]]
+Call = Callable[[CoordinationStore], Awaitable[object]]
 
 pytestmark = pytest.mark.parametrize("backend", ["etcd-gateway", "etcd-etcd3py"], indirect=True)
 

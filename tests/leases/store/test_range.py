@@ -1,20 +1,13 @@
 """Store conformance: range reads, pagination, past revisions and compaction."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 import pytest
 from hypothesis import HealthCheck, given, settings, strategies as st
 
-from leases import NO_LEASE, Compacted, LeaseContractViolation, Page, Put, RevisionNotReached
+from leases import NO_LEASE, Compacted, CoordinationStore, LeaseContractViolation, Page, Put, RevisionNotReached
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from leases import CoordinationStore
-    from tests.leases._backends import Backend
+from tests.leases._backends import Backend
 
 HIGHEST = "\U0010ffff"
 

@@ -1,17 +1,18 @@
 """Conformance of stores: transactions."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import Sequence
+from typing import Any, cast
 
 import pytest
 import trio
 
 from leases import (
     NO_LEASE,
+    Action,
     ArgumentRefused,
     Compare,
     CompareFailed,
+    CoordinationStore,
     Delete,
     DeletePrefix,
     Get,
@@ -26,11 +27,6 @@ from leases import (
     ValueTooLarge,
 )
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from leases import Action, CoordinationStore
 
 LIMIT = 128
 

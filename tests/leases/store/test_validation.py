@@ -1,14 +1,14 @@
 """Argument validation before a request is sent."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 import pytest
 from hypothesis import given, strategies as st
 
 from leases import (
     NO_LEASE,
+    Action,
     ArgumentRefused,
     Compare,
     Delete,
@@ -40,11 +40,6 @@ from leases._store._validation import (
     check_value,
 )
 from leases.memory import MemoryStore
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
-
-    from leases import Action
 
 LIMITS = StoreLimits(min_ttl=2, max_ttl=60, max_key=8, max_value=10, max_transaction=40, max_operations=3)
 

@@ -1,9 +1,7 @@
 """Conformance of stores: watches."""
 
-from __future__ import annotations
-
-from contextlib import AsyncExitStack
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 
 import pytest
 import trio
@@ -13,9 +11,11 @@ from actors.testing import eventually
 from leases import (
     NO_LEASE,
     Batch,
+    Change,
     Changed,
     Compacted,
     Compare,
+    CoordinationStore,
     Delete,
     DeletePrefix,
     KeyValue,
@@ -25,13 +25,8 @@ from leases import (
     RevisionNotReached,
     StoreClosed,
     WatchLost,
+    WatchStream,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractAsyncContextManager
-
-    from leases import Change, CoordinationStore, WatchStream
 
 SOON = 10.0  # timeout in seconds for events that should be immediate
 

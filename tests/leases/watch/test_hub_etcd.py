@@ -1,9 +1,7 @@
 """Watches and membership on a real etcd that is killed, paused, compacted and wiped."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -11,13 +9,16 @@ import trio
 
 from actors.testing import eventually
 from leases import (
+    Change,
     Changed,
+    CoordinationStore,
     HoldingError,
     HubSettings,
     Joined,
     LeaseManager,
     Left,
     MemberInfo,
+    PrefixView,
     Removed,
     Resynced,
     WatchHub,
@@ -26,14 +27,8 @@ from leases import (
 )
 from tests.leases._backends import LIMITS
 from tests.leases._etcd import EtcdServer
-from tests.leases._proxy import open_proxy
+from tests.leases._proxy import TcpProxy, open_proxy
 from tests.leases._simulated_processes import running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterator
-
-    from leases import Change, CoordinationStore, PrefixView
-    from tests.leases._proxy import TcpProxy
 
 SETTINGS = HubSettings(quiet=0.6, call_limit=1.0, retry_first=0.05, retry_most=0.3)
 

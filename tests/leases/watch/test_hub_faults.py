@@ -1,23 +1,27 @@
 """Watch recovery and staleness reporting under store failures."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 import trio.testing
 
-from leases import Batch, Changed, Compacted, HubSettings, Removed, Resynced, RevisionNotReached
+from leases import (
+    Batch,
+    Change,
+    Changed,
+    Compacted,
+    HubSettings,
+    PrefixView,
+    Removed,
+    Resynced,
+    RevisionNotReached,
+    WatchStream,
+)
+from leases._watch._snapshot import HubCounts
 from leases.memory import MemoryStore
 from tests.leases._simulated_processes import SimulatedProcess, running_hub, simulated_process
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from leases import Change, PrefixView, WatchStream
-    from leases._watch._snapshot import HubCounts
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

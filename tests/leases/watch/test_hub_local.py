@@ -1,7 +1,5 @@
 """Views of a store without a connection, which keep one watch open and need no timers."""
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from contextlib import asynccontextmanager, closing

@@ -1,7 +1,5 @@
 """Property tests: views converge to the store and report only real changes."""
 
-from __future__ import annotations
-
 import attrs
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """Updating the prefix cache from listings and watch events."""
 
-from __future__ import annotations
-
 import attrs
 from hypothesis import given, strategies as st
 

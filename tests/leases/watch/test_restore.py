@@ -1,7 +1,5 @@
 """Views follow a store that is restored from a backup."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

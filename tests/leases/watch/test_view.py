@@ -1,7 +1,5 @@
 """A view and its queue: bounded, no wake-up lost, nothing lost by cancellation."""
 
-from __future__ import annotations
-
 import logging
 
 import attrs

@@ -1,12 +1,10 @@
 """Budgets: hierarchical reservation, the control reserve, rate limits and validation."""
 
-from __future__ import annotations
-
 import gc
 import threading
 from contextlib import suppress
 from math import inf, nan
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -26,12 +24,8 @@ from lifecycle import (
     Rate,
     Reserve,
 )
-from lifecycle._budgets._errors import BudgetRule, invalid_budget
+from lifecycle._budgets._errors import BudgetRule, Dimension, invalid_budget
 from tests.lifecycle._budgets import Clock, held, state
-
-if TYPE_CHECKING:
-    from lifecycle._budgets._errors import Dimension
-
 
 # -- atomic reservation
 

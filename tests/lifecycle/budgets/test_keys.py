@@ -1,7 +1,5 @@
 """Closing and retiring budget keys, and reusing their names."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

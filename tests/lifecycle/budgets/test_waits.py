@@ -1,7 +1,5 @@
 """FIFO waiting for budget capacity and rate tokens."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Diagnostics scopes, redaction, scan limits and label cardinality."""
 
-from __future__ import annotations
-
 import json
 import random
 import threading

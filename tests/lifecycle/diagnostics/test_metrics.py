@@ -1,11 +1,9 @@
 """Prometheus exposition, fixed label values and monotonic counters."""
 
-from __future__ import annotations
-
 import random
 import sys
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -38,9 +36,6 @@ from lifecycle._diagnostics._metrics import METRICS
 from tests._scale import scaled
 from tests.lifecycle._metadata import Store
 from tests.lifecycle._task_functions import BlockedCall
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 Series = tuple[str, tuple[tuple[str, str], ...]]
 

@@ -1,7 +1,5 @@
 """The content of each diagnostics section."""
 
-from __future__ import annotations
-
 import json
 import threading
 from pathlib import Path

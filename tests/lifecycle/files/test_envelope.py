@@ -1,7 +1,5 @@
 """Envelope round trips and corruption detection."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tracemalloc

@@ -4,23 +4,18 @@ The page cache survives the process, so this proves less than `test_power_cut`, 
 renames, locks and signals.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 
 from lifecycle import LocalFiles, lock_directory, persist, read_envelope, seal_envelope, sweep_temporaries
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 LAYER = LocalFiles()
 

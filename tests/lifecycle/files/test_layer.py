@@ -1,13 +1,11 @@
 """Conformance of the local and in-memory file layers."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import given, settings, strategies as st
@@ -15,9 +13,6 @@ from hypothesis import given, settings, strategies as st
 from actors.testing import PowerCut
 from lifecycle import FileLayer, LocalFiles
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 @pytest.fixture(params=["local", "memory"])

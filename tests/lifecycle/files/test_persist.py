@@ -1,23 +1,19 @@
 """Atomic file replacement and its error reporting."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
 import stat
 import subprocess
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Literal
 
 import pytest
 
 from actors.testing import FailingFiles, FileCall, FileOperation
 from lifecycle import LocalFiles, PersistFailed, PersistStep, persist, sweep_temporaries
 from lifecycle._files._persist import ensure_directory
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 LAYER = LocalFiles()
 When = Literal["before", "torn", "after"]

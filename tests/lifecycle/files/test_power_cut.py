@@ -1,11 +1,10 @@
 """File durability under simulated power loss at every step."""
 
-from __future__ import annotations
-
 import struct
 import zlib
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import pytest
 
@@ -22,9 +21,6 @@ from lifecycle import (
 )
 from tests._scale import scaled
 from tests.lifecycle._layers import without
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 TARGET = Path("/data/owner/meta")
 DATA = b"some content, " * 60  # more than a block

@@ -1,7 +1,5 @@
 """Directory locks and removal of stale temporary files."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`LocalFiles` makes the system calls that the power cut tests assume."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Importable functions for the tests to run in worker processes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Property tests of the lane admission policy against a reference model."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Resource lifetime, reporting and result delivery of lane calls."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import weakref

@@ -1,7 +1,5 @@
 """Ctrl-C under plain `trio.run`, in the middle of a lane call."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

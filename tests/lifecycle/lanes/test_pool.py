@@ -1,7 +1,5 @@
 """Lanes with real threads. Calls block until released, so the tests do not depend on thread timing."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import AsyncGenerator, Callable
 from contextlib import asynccontextmanager

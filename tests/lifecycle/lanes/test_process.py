@@ -1,7 +1,5 @@
 """Process lanes: serialization, timeouts and worker failures."""
 
-from __future__ import annotations
-
 import errno
 import math
 import os

@@ -1,7 +1,5 @@
 """Process-lane workers and the programs that they start do not outlive their owners."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

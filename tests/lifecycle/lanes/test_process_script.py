@@ -1,7 +1,5 @@
 """A process pool runs the functions and classes of the main script."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._subprocess import ROOT, collect, environment, start

@@ -1,7 +1,5 @@
 """A new worker's imports do not count toward `task_timeout`, but are limited too."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Stopping, joining, limiting and reporting dedicated threads."""
 
-from __future__ import annotations
-
 import socket
 import threading
 

@@ -1,7 +1,5 @@
 """Lanes and stores when the operating system refuses to start a thread or process."""
 
-from __future__ import annotations
-
 import errno
 import subprocess
 import threading

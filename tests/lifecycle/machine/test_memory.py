@@ -1,12 +1,11 @@
 """Memory limit detection and memory policies."""
 
-from __future__ import annotations
-
 import os
 import tempfile
+from collections.abc import Callable
 from errno import EACCES, EIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from hypothesis import given, strategies as st
@@ -23,9 +22,6 @@ from lifecycle._errors import MEMORY_VARIABLE
 from lifecycle._machine._detection import detect_memory_limit
 from lifecycle._machine._machine import LocalMachine
 from tests.lifecycle._machine import FakeMachine, machine_with_cgroups, mount
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MIB = 1 << 20
 V2 = "/sys/fs/cgroup"

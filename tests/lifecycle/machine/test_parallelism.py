@@ -1,7 +1,5 @@
 """CPU count detection from affinity and cgroup quotas."""
 
-from __future__ import annotations
-
 import os
 from errno import EACCES
 

@@ -1,7 +1,5 @@
 """Metadata write failures and fence recovery."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import weakref

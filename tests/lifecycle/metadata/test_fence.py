@@ -1,7 +1,5 @@
 """After a write with an unknown outcome, only `clear_fence` makes a resource usable again."""
 
-from __future__ import annotations
-
 import pytest
 
 from lifecycle import LoadedMetadata, MetadataCommitUnknown, MetadataFenced

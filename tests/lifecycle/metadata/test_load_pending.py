@@ -1,7 +1,5 @@
 """`load` returns what was submitted before a restart, and waits for nothing else."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked

@@ -1,7 +1,5 @@
 """Durable metadata writes survive power loss at any step."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The sans-I/O metadata queue, compared step by step with a reference model."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

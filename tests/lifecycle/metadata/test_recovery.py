@@ -1,7 +1,5 @@
 """Loading metadata and recovering from crashes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

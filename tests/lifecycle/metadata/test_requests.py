@@ -1,7 +1,5 @@
 """Validation of metadata generations, requests, deadlines and settings."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

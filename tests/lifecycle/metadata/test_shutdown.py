@@ -1,7 +1,5 @@
 """Abandoned writes, cancellation and shutdown of the metadata writer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from math import inf

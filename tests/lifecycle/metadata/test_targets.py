@@ -1,7 +1,5 @@
 """Binding metadata resources to files and retiring them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A file that `load` could not read is not overwritten without an explicit call."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Metadata receipts, coalescing, limits and fairness."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Budgeted queues: the policies that drop or replace."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,8 +1,6 @@
 """Budgeted queues: accounting, rejection, closing, receiving."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -18,6 +16,7 @@ from lifecycle import (
     InvalidArgument,
     Pushed,
     QueueClosed,
+    QueuePolicy,
     QueueSnapshot,
     Rate,
     Rejected,
@@ -28,9 +27,6 @@ from lifecycle import (
     drop_stale,
 )
 from tests.lifecycle._budgets import Clock, held, state
-
-if TYPE_CHECKING:
-    from lifecycle import QueuePolicy
 
 
 def key_of(item: str) -> str:

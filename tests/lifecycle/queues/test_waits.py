@@ -1,7 +1,5 @@
 """Budgeted queues: blocking pushes and backpressure."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A program that forks in every way from every kind of code, and prints what became of the children as JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import multiprocessing

@@ -1,7 +1,5 @@
 """A long-lived runtime retains nothing of the components that have ended."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

@@ -1,7 +1,5 @@
 """Validation of the runtime configuration."""
 
-from __future__ import annotations
-
 import pickle
 from math import inf, nan
 from typing import Any

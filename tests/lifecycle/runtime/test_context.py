@@ -1,7 +1,5 @@
 """Service contexts, child components and cleanup timeouts."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

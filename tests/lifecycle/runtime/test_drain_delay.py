@@ -1,7 +1,5 @@
 """Readiness fails for `drain_delay` seconds before anything is stopped."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

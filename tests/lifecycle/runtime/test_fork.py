@@ -1,7 +1,5 @@
 """A forked child is an ordinary Python process, and does not affect its parent."""
 
-from __future__ import annotations
-
 import json
 import signal
 import socket

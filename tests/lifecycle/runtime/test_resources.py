@@ -1,7 +1,5 @@
 """Shared runtime resources and their lazy creation."""
 
-from __future__ import annotations
-
 import threading
 from math import inf
 

@@ -1,7 +1,5 @@
 """Runtime startup, failure handling and shutdown."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import threading

@@ -1,8 +1,7 @@
 """Shutdown races: late spawns, report sink failures and calls that outlive their scope."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal
+from pathlib import Path
+from typing import Literal
 
 import pytest
 import trio
@@ -18,9 +17,6 @@ from lifecycle import (
     ShutdownReport,
     open_runtime,
 )
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 CONFIG = RuntimeConfig(signals=False, shutdown_within=10, memory_limit=1 << 20)
 

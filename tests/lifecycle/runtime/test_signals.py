@@ -1,7 +1,5 @@
 """Signal handling and forced exit, tested in subprocesses."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The shutdown deadline holds while the event loop is blocked."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

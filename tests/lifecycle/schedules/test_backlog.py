@@ -1,7 +1,5 @@
 """Tick accounting and limits of the schedule backlog."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

@@ -1,7 +1,5 @@
 """Manual runs, pausing and reconfiguration of schedules."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked

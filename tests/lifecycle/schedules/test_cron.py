@@ -1,7 +1,5 @@
 """Cron triggers, daylight saving time and clock jumps."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone

@@ -1,7 +1,5 @@
 """A cron trigger has the same ticks with any implementation of a time zone as with `zoneinfo`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from zoneinfo import ZoneInfo
 

@@ -1,7 +1,5 @@
 """A run that holds up its schedule is logged once, and a healthy schedule never is."""
 
-from __future__ import annotations
-
 import math
 import time
 from datetime import UTC, datetime, timedelta

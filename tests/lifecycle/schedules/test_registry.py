@@ -1,7 +1,5 @@
 """Schedule registration, removal, operations and observers."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Run outcomes and schedule termination."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable
 from typing import Any

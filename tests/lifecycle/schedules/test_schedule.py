@@ -1,7 +1,5 @@
 """Schedule timing, overlapping runs, validation and snapshots."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from math import nan

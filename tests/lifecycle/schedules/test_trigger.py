@@ -1,7 +1,5 @@
 """Triggers are deterministic and do not drift."""
 
-from __future__ import annotations
-
 import math
 import statistics
 

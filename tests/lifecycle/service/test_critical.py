@@ -1,7 +1,5 @@
 """Critical task failures, monitors and recovery policies."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Service states, shutdown requests, readiness, liveness and atomic startup."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections import Counter

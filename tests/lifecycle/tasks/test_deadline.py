@@ -1,7 +1,5 @@
 """The shutdown deadline: fixed once, then it only moves earlier."""
 
-from __future__ import annotations
-
 from math import inf, nan
 
 import pytest

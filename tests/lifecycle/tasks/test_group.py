@@ -1,7 +1,5 @@
 """Task group admission, accounting and shutdown."""
 
-from __future__ import annotations
-
 import gc
 import random
 import tracemalloc

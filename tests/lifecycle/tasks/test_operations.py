@@ -1,7 +1,5 @@
 """Operation cancellation, outcomes and waits."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Awaitable, Callable

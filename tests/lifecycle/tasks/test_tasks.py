@@ -1,7 +1,5 @@
 """Task handles, results, aborts and group cancellation."""
 
-from __future__ import annotations
-
 import copy
 import gc
 from contextvars import ContextVar

@@ -1,9 +1,7 @@
 """Property test: every accepted task is counted exactly once."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import pytest
 import trio
@@ -17,13 +15,13 @@ from lifecycle import (
     Operation,
     OperationalError,
     RuntimeConfig,
+    ServiceContext,
     TaskDidNotComplete,
+    TaskGroup,
+    TaskHandle,
     open_runtime,
 )
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    from lifecycle import ServiceContext, TaskGroup, TaskHandle
 
 Style = Literal["soon", "plain", "service", "cancellable", "operation", "draining"]
 Body = Literal[

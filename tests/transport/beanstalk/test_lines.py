@@ -1,7 +1,5 @@
 """Parsing of valid command lines, and the error replies for invalid ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from transport._beanstalk import (

@@ -1,7 +1,5 @@
 """Incremental parsing of lines and bodies, and recovery from invalid input."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import pytest

@@ -1,7 +1,5 @@
 """A raw HTTP client that sends exact bytes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Protocol

@@ -1,7 +1,5 @@
 """A minimal WebSocket client."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The metrics and diagnostics HTTP endpoints."""
 
-from __future__ import annotations
-
 import trio
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 

@@ -1,7 +1,5 @@
 """Probe responses, drain authentication and startup failures, over real sockets."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -1,7 +1,5 @@
 """The HTTP server's handling of invalid requests, timeouts and resource limits."""
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import AsyncGenerator, Callable

@@ -1,7 +1,5 @@
 """`HttpSite`: caching, host and origin checks, security headers and WebSockets."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path

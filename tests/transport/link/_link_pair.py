@@ -1,7 +1,5 @@
 """In-memory link pairs and scripted peers."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 

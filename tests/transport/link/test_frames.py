@@ -1,7 +1,5 @@
 """The WebSocket fast path matches wsproto."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

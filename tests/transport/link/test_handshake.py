@@ -1,7 +1,5 @@
 """Mutual authentication, and the errors of a failed handshake on both sides."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """Ordering, backpressure, deadlines and closing of a link."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

@@ -1,7 +1,5 @@
 """The sans-I/O parts of a link: failure detection, backoff, flow control, queues and duplicate connections."""
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Log records for refused connections and duplicate node names. Uses real sockets on loopback."""
 
-from __future__ import annotations
-
 import logging
 import re
 import shutil

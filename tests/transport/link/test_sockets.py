@@ -1,7 +1,5 @@
 """Links over real sockets, where frames can be written without the writer task."""
 
-from __future__ import annotations
-
 import math
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """A link is a standard WebSocket: an unmodified trio-websocket client can talk to it."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio_websocket import open_websocket

@@ -1,7 +1,5 @@
 """Known WebSocket failure modes. A link must fail in bounded time, report the reason, and affect nothing else."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Name interning and its limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from transport._framing._errors import FrameUnfit

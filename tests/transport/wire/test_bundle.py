@@ -1,7 +1,5 @@
 """Bundle encoding, and the rejection of invalid bundles."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, strategies as st
 

@@ -1,7 +1,5 @@
 """The shortcuts for large values write the same bytes and refuse the same values as the general code."""
 
-from __future__ import annotations
-
 import dataclasses
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """Compatibility with the released wire format."""
 
-from __future__ import annotations
-
 import math
 
 import attrs

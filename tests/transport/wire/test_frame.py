@@ -1,7 +1,5 @@
 """Frame encoding, relative deadlines and malformed frames."""
 
-from __future__ import annotations
-
 import math
 import struct
 

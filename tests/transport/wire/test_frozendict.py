@@ -1,6 +1,5 @@
 """A `frozendict` arrives as one where it is declared, and is refused where it would lose its class."""
 
-# ruff: noqa: I002
 # The generated classes need annotations that are objects.
 
 import dataclasses

@@ -1,7 +1,5 @@
 """Arbitrary input decodes to a value or raises `Refused`, in bounded time and memory."""
 
-from __future__ import annotations
-
 import tracemalloc
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Message round trips, schema evolution and serialization errors."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import math

@@ -1,7 +1,5 @@
 """A path is serializable without a registration."""
 
-from __future__ import annotations
-
 from pathlib import Path, PosixPath, PurePath, PurePosixPath, PureWindowsPath
 
 import pydantic

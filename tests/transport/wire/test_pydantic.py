@@ -1,7 +1,5 @@
 """Pydantic models arrive unchanged, or are rejected at the sender."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from math import inf

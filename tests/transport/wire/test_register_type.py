@@ -1,7 +1,5 @@
 """An application's own field types, in links, channels and entities."""
 
-from __future__ import annotations
-
 import ipaddress
 from dataclasses import dataclass
 from pathlib import Path, PosixPath, PurePath

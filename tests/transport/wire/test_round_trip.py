@@ -1,6 +1,5 @@
 """A message arrives as it was sent, or registration or the sender rejects it and names the field."""
 
-# ruff: noqa: I002
 # The `annotations` future import would disable the deferred annotations under test.
 
 import dataclasses

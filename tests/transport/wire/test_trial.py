@@ -1,8 +1,6 @@
 """Ordinary classes are written without a trial decode. The test for that reads details of generated code, which can
 differ in each version of Python and attrs."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import attrs

@@ -1,7 +1,5 @@
 """Supported field types round-trip, and all others are rejected at registration."""
 
-from __future__ import annotations
-
 import collections.abc
 import dataclasses
 import enum

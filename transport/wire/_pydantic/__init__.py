@@ -4,8 +4,6 @@
 restored copy, and `_union_members` stores the classes that a union would otherwise lose.
 """
 
-from __future__ import annotations
-
 from ._classes import classes_of, declared_classes, extra_kind, is_model, is_pydantic_dataclass, is_root_model
 from ._format import ROOT, UNSET, dataclass_reader, extra_names, pack_as_field, read_model, write_model
 

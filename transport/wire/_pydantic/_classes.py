@@ -1,7 +1,5 @@
 """Recognize Pydantic's classes without importing it, and list the classes that an annotation declares."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from collections import deque

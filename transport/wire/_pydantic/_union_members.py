@@ -6,23 +6,21 @@ that the reader passes an instance of it to Pydantic. Markers mirror the data, a
 only select one of the classes that the reader's model declares.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
+from collections.abc import Callable, Set
 from contextlib import suppress
 from datetime import time
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 from zoneinfo import ZoneInfo
+
+lazy from pydantic import PydanticSchemaGenerationError, TypeAdapter
 
 from transport.wire._builtins import SEQUENCES, type_of
 
 from ._classes import classes_of, is_model, is_root_model
 from ._compare import fields_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Set
 
 Marker: TypeAlias = dict[str, Any]
 
@@ -106,8 +104,6 @@ def restore_classes(data: Any, marker: Marker | None, model: Any, built: set[typ
 
 @lru_cache(maxsize=1024)
 def _builder(model: Any, name: str) -> tuple[type[Any], Callable[[Any], Any]] | None:
-    from pydantic import PydanticSchemaGenerationError, TypeAdapter
-
     found = [cls for cls in classes_of(model) if name in (cls.__qualname__, _full_name(cls))]
     if len(found) != 1:
         return None

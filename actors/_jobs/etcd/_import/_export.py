@@ -1,10 +1,9 @@
 """The way back: move an app's jobs from the table into channels, which can be copied to etcd."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import attrs
 import trio
@@ -17,16 +16,12 @@ from actors._jobs.table._transfers import sources
 from actors._jobs.table._values import UNFINISHED, WORKER_TTL
 from actors.mq import ChannelSettings, open_channels
 from actors.mq._transfer._lock import LockLost, hold_transfer_lock
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord, StoredJob
+lazy from actors.mq import ChannelClient
+lazy from leases import CoordinationStore
 
 from ._transfer import Transfer, exported_settings, import_settings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord, StoredJob
-    from actors.mq import ChannelClient
-    from leases import CoordinationStore
 
 LOCK_TIMEOUT: Final = 60.0
 """Seconds to wait for a channel's lock, which a killed process keeps until its lease ends."""

@@ -12,9 +12,8 @@ Rejected: A single pass at the start. Another process may hold a channel's lock 
 `--jobs-to-channels` may hold rows later. Those jobs would wait for the next start of a worker.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Never, final
+from collections.abc import Iterable
+from typing import Final, Never, final
 
 import trio
 
@@ -25,13 +24,9 @@ from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from leases import InstantStore, LeasesError
 from lifecycle._util._background import running
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._protocol import JobStore
-    from actors._store_context import StoreContext
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._store_context import StoreContext
 
 INTERVAL: Final = 30.0
 """Seconds between passes. A pass takes two store calls if no job has a channel."""

@@ -27,11 +27,9 @@ Rejected:
 - Keeping the marker among the channel's keys. Deleting the channel would then lose jobs that had already left it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf, isfinite
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import msgspec
 
@@ -57,14 +55,12 @@ from actors.mq._transfer._reader import MessageReader
 from actors.mq._transfer._survey import stored_settings, subs_with_messages
 from actors.mq._transfer._writer import MessageWriter
 from leases import NO_LEASE, Compare, Put
-
-if TYPE_CHECKING:
-    from actors._jobs.registry._definition import JobDefinition
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import QueueRecord
-    from actors._store_context import StoreContext
-    from actors.mq._payload._codec import Scalar
-    from actors.mq._transfer._lock import TransferLock
+lazy from actors._jobs.registry._definition import JobDefinition
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import QueueRecord
+lazy from actors._store_context import StoreContext
+lazy from actors.mq._payload._codec import Scalar
+lazy from actors.mq._transfer._lock import TransferLock
 
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""

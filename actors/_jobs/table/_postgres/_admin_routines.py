@@ -1,7 +1,5 @@
 """The stored routines for queues, operators, cleanup and transfers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from .._values import MAX_PAGE_BYTES, SIZE_SAMPLE

@@ -1,18 +1,20 @@
 """Run `PostgresJobs` with blocking calls; see `actors._jobs.table._blocking`."""
 
-from __future__ import annotations
-
 import codecs
 import time
+from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
+
+lazy from psycopg.pq.abc import PGresult
 
 from leases import LeasesError
 from leases._sql.postgres._binary import decode_rows
 from leases._sql.postgres._blocking import BlockingPool
 from leases._sql.postgres._url import PostgresUrl
 from leases.postgres._session import Session
+lazy from leases._sql.postgres._connection import Connection
 
 from .._blocking import cutoff
 from .._control import run_blocking
@@ -21,17 +23,9 @@ from ._control import PostgresControl
 from ._hints import Hints
 from ._schema import SELECT_FORMAT
 from ._store import check_format, open_jobs
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Coroutine, Sequence
-
-    from psycopg.pq.abc import PGresult
-
-    from leases._sql.postgres._connection import Connection
-
-    from .._values import NewJob
-    from ._encoding import Reader
-    from ._store import PostgresJobs
+lazy from .._values import NewJob
+lazy from ._encoding import Reader
+lazy from ._store import PostgresJobs
 
 
 @final

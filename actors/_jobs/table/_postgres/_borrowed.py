@@ -10,12 +10,11 @@ connections. That also tells where the tables are. The insert is a function, bec
 statement each time, and it has three simple parameters, which all drivers pass alike.
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Sequence
 from functools import lru_cache
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from leases._sql.postgres._settings import PLANNER_CLAUSE
 
@@ -40,11 +39,7 @@ from ._sql import (
     sized,
 )
 from ._unique import MAX_GUARDS, MAX_PAUSES, PAUSE, duplicates, guard, is_used, with_key
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from .._values import NewJob
+lazy from .._values import NewJob
 
 
 class Location(NamedTuple):

@@ -4,26 +4,21 @@ Each job leaves two or three dead rows. Autovacuum looks once a minute, so at th
 it would let the table grow to several times the size that it needs.
 """
 
-from __future__ import annotations
-
 from math import inf
 from struct import Struct
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from leases import LeasesError
 from leases._sql.postgres._binary import bigint, decode_rows, double
 from lifecycle._util._rate_limited_log import RateLimitedLog
+lazy from leases.postgres._session import Session
 
 from .. import _values
 from .._values import Cleanup
 from ._admin_routines import CLEAN_UP
-
-if TYPE_CHECKING:
-    from leases.postgres._session import Session
-
-    from ._store import PostgresJobs
+lazy from ._store import PostgresJobs
 
 STEP: Final = 10_000
 """The most succeeded jobs that one call deletes, and the most failed ones of a queue."""

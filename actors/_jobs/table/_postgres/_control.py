@@ -1,10 +1,9 @@
 """`JobControl` on PostgreSQL: it encodes the arguments of the stored routines and calls them."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Collection, Mapping, Sequence
 from struct import Struct
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import Final, Protocol, final
 
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, double, double_array
 
@@ -15,11 +14,7 @@ from ._admin_routines import RETRY
 from ._borrowed import RESERVE, Location
 from ._encoding import Reader, text, texts, unescape, workers_by_queue
 from ._insert import RELEASE
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from .._control import Action, JobDetails, JobState, JobSummary, Position, Release
+lazy from .._control import Action, JobDetails, JobState, JobSummary, Position, Release
 
 COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""

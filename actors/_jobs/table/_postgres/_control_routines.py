@@ -1,7 +1,5 @@
 """The stored routines of `JobControl`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from .._control import DECLINED, DELAY_CAUSE, DURATION_SAMPLE, RECENT, RETRYING

@@ -1,28 +1,20 @@
 """Encode the arguments of the job table's routines, and decode what they return. Sans-I/O."""
 
-from __future__ import annotations
-
 import codecs
 import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import isnan
 from struct import Struct
-from typing import TYPE_CHECKING, Final, final
+from typing import Any, Final, final
 
 import msgspec
+lazy from psycopg.pq.abc import PGresult
 
 from leases._sql.postgres._binary import bigint_array, bytea_array, double_array, encoded_text_array, text_array
 
 from .._control import JobDetails
 from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord, decode_attempts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-    from typing import Any
-
-    from psycopg.pq.abc import PGresult
-
-    from .._values import Failure
-
+lazy from .._values import Failure
 
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds

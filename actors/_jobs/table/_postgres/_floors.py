@@ -25,8 +25,6 @@ Rejected:
 - An index on the time at which a job became ready. Every job would pay for it.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Final, final
 

@@ -11,17 +11,12 @@ A second look would double the calls of a worker whose jobs come one at a time. 
 `WINDOW` marks its words with `NO_WINDOW`, and the next insert sends them again.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final, final
 from zlib import crc32
 
 from ._encoding import text
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from .._values import NewJob
+lazy from .._values import NewJob
 
 JOB_CHANNEL: Final = "tenure_jobs"
 """Jobs have a channel of their own, because an unknown payload on that of the store makes every watch read the log."""

@@ -6,11 +6,10 @@ missing, full or due for a count, and those that exist. If it inserts fewer rows
 queue's lock while it waits for another transaction's unique key.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from leases._sql.postgres._binary import bigint, bigint_array, bytea_array, double, double_array
 from leases._sql.postgres._settings import PLANNER_CLAUSE
@@ -39,11 +38,7 @@ from ._sql import (
     sized,
 )
 from ._unique import duplicates, is_unguarded, is_used
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from .._values import NewJob
+lazy from .._values import NewJob
 
 RECOUNT_FREELY: Final = 10_000
 _PAUSE_PER_JOB: Final = 3e-6

@@ -23,8 +23,6 @@ Rejected:
 - Starting at the time of the departing holder, or of the oldest running job. A late commit is older than those.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 DISCARD_FLOORS: Final = "UPDATE tenure_job_meta SET confirmations = confirmations + 1 WHERE id > '';"

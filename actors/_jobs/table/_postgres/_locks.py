@@ -14,8 +14,6 @@ Rejected:
 - Looking at keys in the claim, which would read every blocked job.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from .._commit_waits import MAX_WAIT, PLACE, WAITS_FOR_COMMIT

@@ -8,8 +8,6 @@ therefore no new format or grant.
 Rejected: A column of the queue's row. Every insert reads that row, and would have to read past its dead versions.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from .._values import PACE_SLACK

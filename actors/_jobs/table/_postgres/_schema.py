@@ -1,7 +1,5 @@
 """The job tables. Changing them requires a new `FORMAT`, a migration and a fixture."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from leases._sql.postgres._repair import Repair, copy_privileges

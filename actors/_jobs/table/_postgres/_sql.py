@@ -8,8 +8,6 @@ either has no condition on `state`, which leaves only the primary key, or has th
 Updates find their rows by `ctid` from such a query. Parameters end in an underscore where a column has their name.
 """
 
-from __future__ import annotations
-
 from typing import Final
 from zlib import crc32
 

@@ -1,16 +1,17 @@
 """The job table in a PostgreSQL database: it encodes the arguments of the stored routines and calls them."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from math import inf
 from struct import Struct
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from leases import LeasesError, NewerFormat, NotAStore, OutcomeUnknown
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, decode_rows, double
 from leases._sql.postgres._repair import LOST_ROW_ADVICE
+lazy from leases._sql.postgres._pool import CallKind, ConnectionPool
+lazy from leases.postgres._session import Session
 
 from .. import _values
 from .._values import HeldJob, Inserted, QueueRecord
@@ -33,17 +34,10 @@ from ._insert import (
 )
 from ._schema import CREATION, HAS_TABLES, MISSING_PRIVILEGES, REPAIR, SELECT_FORMAT
 from ._worker import PostgresWorker
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Collection, Sequence
-
-    from leases._sql.postgres._pool import CallKind, ConnectionPool
-    from leases.postgres._session import Session
-
-    from .._control import JobDetails
-    from .._ends import EndMessage
-    from .._protocol import WorkerSession
-    from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
+lazy from .._control import JobDetails
+lazy from .._ends import EndMessage
+lazy from .._protocol import WorkerSession
+lazy from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
 """The most jobs that one transaction changes for an operator."""

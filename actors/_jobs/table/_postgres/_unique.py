@@ -28,8 +28,6 @@ Rejected:
 - A spare key for every job of a transaction. Serializable transactions do not look for spares.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ._sql import helper

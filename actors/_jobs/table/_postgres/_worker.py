@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
 from math import inf
 from struct import Struct
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 import trio
 
@@ -14,6 +15,7 @@ from leases import LeasesError
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, bytea_array, double, double_array, text_array
 from leases._sql.postgres._pool import MAX_CONNECTIONS
 from lifecycle._util._logs import get_logger
+lazy from leases._sql.postgres._pool import CallKind
 
 from .._ends import success_json
 from .._values import WORKER_TTL, Beat, ClaimedJob, RateWait, State, Survey
@@ -22,15 +24,9 @@ from ._control_routines import CANCELLED_CLAIMS
 from ._encoding import Reader, failure_json, optional_texts, text, texts, unescape
 from ._floors import WHOLE_QUEUE, Floors
 from ._hints import JOB_CHANNEL, NO_WINDOW, WINDOW
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
-    from leases._sql.postgres._pool import CallKind
-
-    from .._values import Settlement, WorkerDeclaration
-    from ._floors import Range
-    from ._store import PostgresJobs
+lazy from .._values import Settlement, WorkerDeclaration
+lazy from ._floors import Range
+lazy from ._store import PostgresJobs
 
 BEAT_INTERVAL: Final = 5.0
 

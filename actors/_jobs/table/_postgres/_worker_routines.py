@@ -12,8 +12,6 @@ Invariants:
   keys; see `_locks`. The same lock guards rate limits; see `_paces`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from .._commit_waits import PLACE

@@ -1,14 +1,14 @@
 """The SQL of operators, and the cleanup of finished and failed jobs."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from contextlib import closing
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors._jobs.table import _values
 from actors._jobs.table._values import Cleanup, QueueRecord
+lazy from actors._jobs.table._values import State, StoredJob
 
 from ._ends import report_ends
 from ._listing import NAMED_QUEUES
@@ -17,13 +17,7 @@ from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, FAILED, HELD, INCOMING, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
 from ._workers import by_queue
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.table._values import State, StoredJob
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
 _DELETION_ORDER: Final = (BLOCKED, SCHEDULED, READY, SUSPECT, RUNNING)

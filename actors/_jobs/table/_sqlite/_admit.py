@@ -6,21 +6,15 @@ the rows go into a temporary view, whose triggers run the ordinary statements. O
 Older manuals of SQLite rule that out for triggers, but SQLite's own test `with4.test` has covered it since 2018.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Final
+from collections.abc import Sequence
+from typing import Final
 
 from leases._sql.sqlite._connection import execute_rows
+lazy from actors._jobs.table._values import NewJob
 
 from ._insert import HAS_ROOM, INSERT_PARAMETERS, INSERTS, ensure_queue, insert_statement
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.table._values import NewJob
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 _VIEW: Final = "tenure_admitted_jobs"
 _PARAMETER: Final = re.compile(r"\?(\d+)")

@@ -7,12 +7,11 @@ A signal handler cannot wait for the call that it has interrupted. It rolls that
 SQLite refuse the remaining statements of the other call, which then starts again.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Final, cast, final
+from collections.abc import Callable, Sequence
+from typing import Any, Final, cast, final
 
 from actors._jobs.table._blocking import cutoff, signals_blocked
 from actors._jobs.table._values import Inserted
@@ -21,6 +20,8 @@ from leases._sql.sqlite._error_mapping import is_locked, store_error
 from leases._sql.sqlite._fork import is_inherited
 from leases.sqlite._database import Database
 from lifecycle._util._environment import id_random
+lazy from actors._jobs.table._values import NewJob
+lazy from leases._sql.sqlite._url import SqliteUrl
 
 from ._control import SqliteControl
 from ._file import MAX_STATEMENT_BYTES, begin, send_signal
@@ -28,15 +29,7 @@ from ._insert import insert_all, insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, create_tables, has_tables
 from ._subprocess import call_in_subprocess
 from ._transaction import BEAT_INTERVAL
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._jobs.table._values import NewJob
-    from leases._sql.sqlite._url import SqliteUrl
-
-    from ._transaction import JobTransaction
-
+lazy from ._transaction import JobTransaction
 
 # In seconds. SQLite's lock has no wait queue, so a process that keeps writing must pause to let others in.
 _MIN_LOCK_RETRY: Final = 0.001

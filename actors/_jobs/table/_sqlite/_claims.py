@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from actors._jobs.table._commit_waits import PLACE
 from actors._jobs.table._values import AttemptRecord, ClaimedJob, decode_attempts
+lazy from actors._jobs.table._values import RateWait, Settlement, WorkerDeclaration
 
 from ._ends import report_ends
 from ._locks import NEEDS_PLACE, NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
@@ -15,13 +17,7 @@ from ._paces import claim_at_pace, refund
 from ._rows import add_crash, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._transaction import STEP
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors._jobs.table._values import RateWait, Settlement, WorkerDeclaration
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 _IS_OWN_CLAIM: Final = f"app = ? AND id = ? AND owner = ? AND runs = ? AND +state = {RUNNING}"
 

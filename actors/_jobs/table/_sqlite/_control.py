@@ -1,10 +1,9 @@
 """`JobControl` on SQLite, and its SQL."""
 
-from __future__ import annotations
-
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from actors._jobs.table._control import (
     DECLINED,
@@ -18,6 +17,7 @@ from actors._jobs.table._control import (
     add_totals,
 )
 from lifecycle._util._struct import replace
+lazy from actors._jobs.table._control import Action, JobState, JobSummary, Position, Release
 
 from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, retry_one, retry_rows
 from ._insert import ensure_queue, release
@@ -26,13 +26,7 @@ from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, holder_of
 from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, CANCELLED, FAILED, HELD, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
 from ._workers import by_queue
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from actors._jobs.table._control import Action, JobState, JobSummary, Position, Release
-
-    from ._transaction import JobTransaction, Runner
+lazy from ._transaction import JobTransaction, Runner
 
 _NOT_DUE: Final = f"FROM tenure_jobs WHERE state = {SCHEDULED} AND queue = ? AND +at > ? AND {DELAY_CAUSE} = ?"
 # The state is no parameter, because SQLite would prepare the statement again for each value, to choose a partial index.

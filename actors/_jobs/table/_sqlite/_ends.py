@@ -1,19 +1,14 @@
 """The SQL that reports the ends of jobs to their entities; see `actors._jobs.table._ends`."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Iterable
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors._jobs.table._ends import MESSAGE_TYPE, EndMessage, Recipient, encode_end, success_json
 
 from ._schema import CANCELLED, FAILED, SUCCEEDED
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 _JOB: Final = f"""
     SELECT notify, id, (SELECT name FROM tenure_job_queues WHERE id = queue),

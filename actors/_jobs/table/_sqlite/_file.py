@@ -1,11 +1,12 @@
 """Run the job table's SQL on a store's file."""
 
-from __future__ import annotations
-
 import os
 import time
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import AbstractContextManager, suppress
+from typing import Final, final
+lazy from pathlib import Path
+lazy from sqlite3 import Connection
 
 import trio
 
@@ -14,24 +15,15 @@ from leases._sql.sqlite import _clock
 from leases._sql.sqlite._commit_signal import open_inotify
 from leases._sql.sqlite._presence import hold_presence_lock
 from lifecycle._util._logs import get_logger
+lazy from actors._jobs.table._protocol import JobStore
+lazy from actors._jobs.table._values import NewJob
+lazy from leases import SqliteStore
 
 from ._insert import insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, check_format, create_tables, has_tables
 from ._store import SqliteJobStore
 from ._transaction import BEAT_INTERVAL, Executor, JobTransaction
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-    from sqlite3 import Connection
-
-    from actors._jobs.table._protocol import JobStore
-    from actors._jobs.table._values import NewJob
-    from leases import SqliteStore
-
-    from ._transaction import Presence
-
+lazy from ._transaction import Presence
 
 _log = get_logger("tenure.leases.sqlite")
 

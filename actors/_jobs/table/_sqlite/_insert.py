@@ -1,28 +1,22 @@
 """The SQL of producers."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
 from itertools import batched, chain, groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from actors._jobs.table._commit_waits import RANK_IN_INSERT
 from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
 from leases._sql.sqlite._connection import execute_rows, with_rows
+lazy from actors._jobs.table._control import Release
+lazy from actors._jobs.table._values import NewJob, QueueDeclaration
 
 from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEEDS_PLACE, NEWLY_DUE_STATE, admit, pass_on
 from ._schema import BLOCKED, READY, SCHEDULED
 from ._transaction import TICK
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from actors._jobs.table._control import Release
-    from actors._jobs.table._values import NewJob, QueueDeclaration
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 HAS_ROOM: Final = " AND waiting + scheduled + running < capacity"
 _INSERT: Final = """

@@ -7,27 +7,21 @@ One queue usually has jobs in only a few ranges. `summaries` then merges those, 
 return, apart from one in each range.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 from heapq import merge
 from itertools import islice, starmap
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
+lazy from sqlite3 import Cursor
 
 from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, STATES_WITH_WORKER, JobSummary
 from actors._jobs.table._values import decode_attempts
+lazy from actors._jobs.table._control import JobState, Position
 
 from ._rows import page_of
 from ._schema import FAILED, IS_ACTIVE, SCHEDULED, SUCCEEDED
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from sqlite3 import Cursor
-
-    from actors._jobs.table._control import JobState, Position
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 MAX_MERGED: Final = 8
 """The most ranges that `summaries` merges. Each holds a job in memory, and a statement in the connection's cache."""

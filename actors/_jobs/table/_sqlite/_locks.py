@@ -4,9 +4,8 @@ A call that makes a job with a key due writes it as `INCOMING`, and ends with `a
 A call that takes a job with a key out of the unfinished states ends with `pass_on`.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from actors._jobs.table._commit_waits import MAX_WAIT, PLACE, WAITS_FOR_COMMIT
 from actors._jobs.table._values import CLOCK_STEP, KEEP_CANCELLED
@@ -14,11 +13,7 @@ from actors._jobs.table._values import CLOCK_STEP, KEEP_CANCELLED
 from ._ends import report_ends
 from ._schema import BLOCKED, CANCELLED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
 from ._transaction import TICK
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 NEWLY_DUE_STATE: Final = f"CASE WHEN lock_key IS NULL OR holds THEN {DUE_STATE} ELSE {INCOMING} END"
 

@@ -1,19 +1,13 @@
 """The SQL of rate limits. See "Rates" in `_protocol.py`."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable
 from math import inf
-from typing import TYPE_CHECKING
 
 from actors._jobs.table._values import PACE_SLACK, RateWait
+lazy from actors._jobs.table._values import ClaimedJob, WorkerDeclaration
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors._jobs.table._values import ClaimedJob, WorkerDeclaration
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 
 def claim_at_pace(

@@ -1,10 +1,9 @@
 """Convert between rows and values."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from actors._jobs.table._values import (
     ISOLATE_AFTER,
@@ -16,9 +15,6 @@ from actors._jobs.table._values import (
     StoredJob,
     decode_attempts,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
 
 JOB_COLUMNS: Final = """
     id, state, at, enqueued_at, scheduled_at, rank, secret, failures, crashes, message_id,

@@ -3,16 +3,12 @@
 They have their own format number, so a release that knows nothing of them keeps working on the same file.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from sqlite3 import Connection
 
 from actors._jobs.table._control import DELAY_CAUSE
 from actors._jobs.table._values import FORMAT, ISOLATE_AFTER, State
 from leases import NewerFormat, NotAStore
-
-if TYPE_CHECKING:
-    from sqlite3 import Connection
 
 SCHEDULED: Final = State.SCHEDULED.value
 READY: Final = State.READY.value

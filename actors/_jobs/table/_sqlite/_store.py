@@ -1,44 +1,38 @@
 """The `JobStore` that runs SQLite's SQL, on a file or in memory."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import trio
 
 from actors._jobs.table._values import Inserted, Survey
 from lifecycle._util._wall_clock import step_check_interval
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._ends import EndMessage
+lazy from actors._jobs.table._memory import MemoryTables
+lazy from actors._jobs.table._protocol import WorkerSession
+lazy from actors._jobs.table._values import (
+    Beat,
+    ClaimedJob,
+    Cleanup,
+    HeldJob,
+    NewJob,
+    QueueDeclaration,
+    QueueRecord,
+    RateWait,
+    Settlement,
+    State,
+    StoredJob,
+    WorkerDeclaration,
+)
 
 from . import _admin, _claims, _insert, _transfers, _workers
 from ._admit import admit
 from ._control import SqliteControl
 from ._transaction import STEP, TICK
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
-
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._ends import EndMessage
-    from actors._jobs.table._memory import MemoryTables
-    from actors._jobs.table._protocol import WorkerSession
-    from actors._jobs.table._values import (
-        Beat,
-        ClaimedJob,
-        Cleanup,
-        HeldJob,
-        NewJob,
-        QueueDeclaration,
-        QueueRecord,
-        RateWait,
-        Settlement,
-        State,
-        StoredJob,
-        WorkerDeclaration,
-    )
-
-    from ._transaction import Executor, Presence
+lazy from ._transaction import Executor, Presence
 
 # All in seconds.
 _DUE_MARGIN: Final = 0.001

@@ -1,18 +1,16 @@
 """Make a call for a forked child that cannot open the file, because its parent had it open; see `sqlite._fork`."""
 
-from __future__ import annotations
-
 import pickle
 import subprocess
 import sys
 import time
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from leases import LeasesError, OutcomeUnknown, StoreUnavailable
+lazy from leases._sql.sqlite._url import SqliteUrl
 
-if TYPE_CHECKING:
-    from leases._sql.sqlite._url import SqliteUrl
+lazy from ._blocking import BlockingSqlite
 
 _PROGRAM: Final = f"import pickle, sys; sys.path[:] = pickle.load(sys.stdin.buffer); import {__name__} as m; m.main()"
 _START_TIME: Final = 10.0
@@ -43,8 +41,6 @@ def call_in_subprocess(url: SqliteUrl, app: str, operation: str, call: object, d
 
 def main() -> None:
     """The program of the subprocess."""
-    from ._blocking import BlockingSqlite
-
     url, app, call, seconds = pickle.load(sys.stdin.buffer)
     result: object
     with closing(BlockingSqlite(url, app)) as store:

@@ -1,18 +1,12 @@
 """What the SQL functions work with, and the interface of what runs them."""
 
-from __future__ import annotations
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import AbstractContextManager, nullcontext
+from typing import Final, Protocol, final
+lazy from sqlite3 import Connection
 
-from contextlib import nullcontext
-from typing import TYPE_CHECKING, Final, Protocol, final
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
-    from contextlib import AbstractContextManager
-    from sqlite3 import Connection
-
-    from actors._jobs.table._ends import EndMessage
-    from actors._jobs.table._values import NewJob
-
+lazy from actors._jobs.table._ends import EndMessage
+lazy from actors._jobs.table._values import NewJob
 
 BEAT_INTERVAL: Final = 5.0
 """Seconds between the heartbeats of a worker on a file."""

@@ -1,14 +1,15 @@
 """The SQL that moves jobs into and out of the table."""
 
-from __future__ import annotations
-
 import json
+from collections.abc import Collection, Sequence
 from heapq import merge
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from actors._jobs.table._values import UNFINISHED, HeldJob, State
 from lifecycle._util._struct import replace
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._values import StoredJob
 
 from ._admin import page
 from ._insert import ensure_queue, find_unique
@@ -16,14 +17,7 @@ from ._locks import admit, holder_of, pass_on
 from ._rows import JOB_COLUMNS, encode_attempts, page_of, stored_job, waiting_state
 from ._schema import FAILED, HELD, IS_ACTIVE, RUNNING, SUCCEEDED
 from ._workers import by_queue
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from actors._jobs.table._control import JobDetails
-    from actors._jobs.table._values import StoredJob
-
-    from ._transaction import JobTransaction
+lazy from ._transaction import JobTransaction
 
 _NOT_HELD: Final = "source = NULL, token = NULL, is_failed = NULL, replaced = NULL"
 _FAILED_COLUMNS: Final = "queue, at, enqueued_at, scheduled_at, rank, failures, crashes, message_id, attempts"

@@ -1,24 +1,18 @@
 """The SQL of a worker's row: joining, heartbeats, leaving, and the rescue of a dead worker's jobs."""
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Mapping
+from typing import Final
 
 from actors._jobs.table._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord, decode_attempts
+lazy from actors._jobs.table._values import WorkerDeclaration
 
 from ._claims import look, promote
 from ._locks import end_as_cancelled
 from ._rows import add_crash, encode_attempts
 from ._schema import DUE_STATE, IS_ACTIVE, PACES, READY, RUNNING, SCHEDULED
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from actors._jobs.table._values import WorkerDeclaration
-
-    from ._claims import Findings
-    from ._transaction import JobTransaction
+lazy from ._claims import Findings
+lazy from ._transaction import JobTransaction
 
 # Without the plus, the planner would read all jobs of the app.
 _IS_RUNNING_ON: Final = f"{IS_ACTIVE} AND state = {RUNNING} AND +app = ? AND owner = ?"

@@ -13,10 +13,8 @@ Rejected:
 - `trio.testing.wait_all_tasks_blocked`. Its module imports pytest, and it never returns beside a task that spins.
 """
 
-from __future__ import annotations
-
 from collections import deque
-from typing import TYPE_CHECKING, Final, Protocol, final
+from typing import Final, Protocol, final
 
 import trio
 
@@ -24,13 +22,10 @@ from actors._errors import WAIT_IDLE, WouldDeadlock
 from actors._model.core._cell import Cell
 from actors._model.core._current import CURRENT, current_cell
 from lifecycle._util._logs import get_logger
+lazy from actors._model.core._system_core import SystemCore
 
 from ._work import describe_work, is_busy, is_caller_work, runners_of
-
-if TYPE_CHECKING:
-    from actors._model.core._system_core import SystemCore
-
-    from ._work import Runner
+lazy from ._work import Runner
 
 LONG_WAIT: Final = 1.5
 """Seconds from which an interrupted wait is logged. A progress display may interrupt one every second."""

@@ -6,10 +6,9 @@ Rejected:
 - Counting deferred replies. A long poll never ends, and a handler that waits for a reply is work already.
 """
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from collections.abc import Iterator
+from typing import Any, Final, TypeAlias
 
 import trio
 
@@ -23,11 +22,7 @@ from actors._model.stopping._work import is_internal
 from lifecycle import TaskHandle
 from lifecycle._util._text import counted
 from lifecycle._util._tracebacks import application_frame
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from actors._model.core._system_core import SystemCore
+lazy from actors._model.core._system_core import SystemCore
 
 Runner: TypeAlias = Cell | TaskHandle[Any]
 """An actor, or a `start_service` task."""

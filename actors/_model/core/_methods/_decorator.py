@@ -1,11 +1,22 @@
 """The `@method` decorator."""
 
-from __future__ import annotations
-
 import inspect
+from collections.abc import Callable, Coroutine
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, final, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Generic,
+    NoReturn,
+    ParamSpec,
+    Protocol,
+    TypeAlias,
+    TypeVar,
+    final,
+    overload,
+)
 
 import trio
 
@@ -13,15 +24,10 @@ from actors._model.core._message import Request
 from actors._model.core._raises import check_raises, declare
 from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class
 from lifecycle._util._callables import name_of, read_signature
+lazy from actors._model.core._raises import ErrorClasses
+lazy from actors._model.core._reply import DeferredReply
 
 from ._message_class import Call, derive, fields_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-    from typing import NoReturn, TypeAlias
-
-    from actors._model.core._raises import ErrorClasses
-    from actors._model.core._reply import DeferredReply
 
 A_contra = TypeVar("A_contra", contravariant=True)
 P = ParamSpec("P")

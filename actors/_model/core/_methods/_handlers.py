@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import inspect
 from abc import ABCMeta
+from collections.abc import Callable, Sequence
 from functools import partial, update_wrapper
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, Final, ForwardRef, NoReturn, cast, get_args, get_origin
+from typing import Any, Final, ForwardRef, NoReturn, cast, get_args, get_origin
 
 import attrs
 import trio
@@ -14,14 +15,10 @@ import trio
 from actors._model.core._raises import declare
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers, read_signature
+lazy from actors._model.core._raises import ErrorClasses
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, is_optional
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from actors._model.core._raises import ErrorClasses
 
 _PLAIN_DEFAULTS: Final = (int, float, str, bytes)
 """Equal values of these types are interchangeable, unlike `(1,)` and `(True,)`, or two mutable lists."""

@@ -1,9 +1,7 @@
 """`Call`, and the subclass of it that is derived from the signature of a method."""
 
-from __future__ import annotations
-
 import inspect
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import update_wrapper
 from types import GenericAlias, new_class
@@ -29,8 +27,7 @@ from actors._model.core._message import Request
 from actors._model.core._reply import DeferredReply
 from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, runtime_class, union_members
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+lazy from ._decorator import methods_of
 
 A_contra = TypeVar("A_contra", contravariant=True)
 
@@ -82,8 +79,6 @@ class Call(Generic[A_contra]):
     @staticmethod
     def __tenure_alias__(owner: object) -> object:
         """Return the union that `Call[owner]` stands for. See `lifecycle._util._annotations.expand`."""
-        from ._decorator import methods_of
-
         if (cls := runtime_class(owner)) is None:
             # Its callers then treat it like any other name that cannot be resolved yet.
             raise NameError(f"Call[...] requires a class (got {owner!r})")

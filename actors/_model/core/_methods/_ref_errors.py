@@ -4,8 +4,6 @@ Rejected: An attribute on `Ref` for each name of a method, which raises when it 
 `Mock(spec=Ref)` and runtime-checkable protocols would take it for a real method.
 """
 
-from __future__ import annotations
-
 import inspect
 from typing import Any, Final, cast
 

@@ -1,9 +1,7 @@
 """The steps that end an instance, whether a restart or the termination follows."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import trio
 from trio.lowlevel import cancel_shielded_checkpoint, checkpoint_if_cancelled
@@ -17,13 +15,11 @@ from actors._model.core._recovery import cleanup_timed_out, exit_with_failures
 from actors._model.mailbox._envelopes import INLINE
 from lifecycle._util._callables import resolved
 from lifecycle._util._exceptions import with_ordinary_errors
+lazy from actors._model.core._actor import Actor
+lazy from actors._model.core._cell import Cell
+lazy from lifecycle import StopMode, TaskGroup
 
 from ._old_children import finish_told_messages, must_wait_for_children
-
-if TYPE_CHECKING:
-    from actors._model.core._actor import Actor
-    from actors._model.core._cell import Cell
-    from lifecycle import StopMode, TaskGroup
 
 EXITS: Final = {"drain": Exit("drained"), "stop": Exit("stopped"), "kill": Exit("killed")}
 FINISHED: Final = Exit("finished")

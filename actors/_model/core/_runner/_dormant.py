@@ -27,32 +27,26 @@ Rejected:
 - A dormant actor with a `stopping` hook. It needs a task in any case, which would then cost time in the shutdown.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, final
+from contextvars import Context
+from typing import Any, Final, final
 
 import trio
 from trio.lowlevel import enable_ki_protection
+lazy from trio.lowlevel import Task
 
 from actors._model.core._cell import Cell
 from actors._model.core._dispatch import dispatch_inline
 from actors._model.core._ended import break_cycles
 from actors._model.core._open_scopes import uncancelled_task
 from actors._model.telemetry._tracing import clear_trace_context
+lazy from actors._model.core._actor import Actor
+lazy from lifecycle import StopMode, TaskGroup
 
 from ._cleanup import EXITS
 from ._task import start_task
 from ._termination import publish_exit, stop_taking_messages
-
-if TYPE_CHECKING:
-    from contextvars import Context
-
-    from trio.lowlevel import Task
-
-    from actors._model.core._actor import Actor
-    from lifecycle import StopMode, TaskGroup
 
 _HOOKS_WITH_TASK: Final = frozenset({"started", "stopping", "__call__"})
 

@@ -1,9 +1,5 @@
 """Run one incarnation of an actor, and turn the way in which its body has ended into an `Exit`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import trio
 
 from actors._errors import ActorError, NoReply
@@ -15,12 +11,10 @@ from actors._model.mailbox._envelopes import is_abandoned, uncharge
 from actors._model.stopping._progress import limit_start
 from lifecycle._util._exceptions import split_failure
 from lifecycle._util._restarts import note_restart
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._message import Exit
 
 from ._cleanup import EXITS, FINISHED, discard_current, exit_failed_resources
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._message import Exit
 
 
 @trio.lowlevel.disable_ki_protection

@@ -9,9 +9,8 @@ the results of the old instance's work; see `is_old_result`.
 Rejected: Keeping the children for the next instance. That creates its own, so a key would have two actors.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterator
+from typing import Final
 
 import trio
 
@@ -22,13 +21,9 @@ from actors._model.core._recovery import work_interrupted
 from actors._model.mailbox._envelopes import is_loss
 from actors._model.stopping._progress import ProgressMonitor, policy_of
 from actors._model.stopping._work import stops_own_children
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from actors._model.core._cell import Cell
-    from actors._model.mailbox._envelopes import MessageEnvelope
-    from lifecycle import TaskGroup
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
+lazy from lifecycle import TaskGroup
 
 FIRST_POLL: Final = 0.001
 LONGEST_POLL: Final = 0.25

@@ -7,23 +7,17 @@ consults the supervisor's policy from its own task, and restarts without its sib
 The functions return a decision, which is "restart", "resume" or "end", and the exit that counts if the actor ends.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import trio
 
 from actors._model.core._blocking import wait_for_calls
 from actors._model.core._recovery import is_restart_decided, recovery_of, wait_decision
 from actors._model.mailbox._queue import NO_HANDLERS
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._cell_state import SupervisorDecision
+lazy from actors._model.core._child_supervisor import ChildSupervisor
+lazy from actors._model.core._message import Exit
 
 from ._cleanup import EXITS, call_hook, exit_resources, kill_old_children
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._cell_state import SupervisorDecision
-    from actors._model.core._child_supervisor import ChildSupervisor
-    from actors._model.core._message import Exit
 
 
 def _supervisor_of(cell: Cell) -> ChildSupervisor:

@@ -1,25 +1,19 @@
 """The entry point of an actor's task, and its loop over incarnations."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from trio.lowlevel import cancel_shielded_checkpoint, current_task, disable_ki_protection, enable_ki_protection
 
 from actors._model.core._current import CURRENT
 from actors._model.core._ended import break_cycles
 from actors._model.core._recovery import exit_with_failures, failed_in_handler, recovery_of
 from actors._model.telemetry._tracing import clear_trace_context
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._cell_state import SupervisorDecision
+lazy from actors._model.core._message import Exit
 
 from ._cleanup import EXITS, exit_failed_resources
 from ._incarnation import run_incarnation
 from ._restart import decide_after_stop_request, wait_for_supervisor
 from ._termination import finish, publish_exit
-
-if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-    from actors._model.core._cell_state import SupervisorDecision
-    from actors._model.core._message import Exit
 
 
 def start_task(cell: Cell) -> None:

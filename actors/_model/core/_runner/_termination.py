@@ -10,9 +10,7 @@
 `publish_exit` then makes the termination visible.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable
 
 import trio
 
@@ -26,17 +24,13 @@ from actors._model.core._recovery import (
     recovery_of,
     refusing_ancestor,
 )
+lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._cell_state import Shortfall
+lazy from actors._model.core._message import Exit
+lazy from lifecycle import Outcome, StopMode, TaskGroup
 
 from ._cleanup import EXITS, call_hook, discard_current, end_children, exit_resources
 from ._old_children import finish_told_messages, must_wait_for_children
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from actors._model.core._cell import Cell
-    from actors._model.core._cell_state import Shortfall
-    from actors._model.core._message import Exit
-    from lifecycle import Outcome, StopMode, TaskGroup
 
 
 async def finish(cell: Cell, exit_: Exit) -> Exit:

@@ -1,7 +1,5 @@
 """`manage.py tenure_jobs`."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import redirect_stdout
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """The PostgreSQL entity store, on the connection layer in `leases.postgres`."""
 
-from __future__ import annotations
-
 from actors._errors import InvalidSetting
 
 try:

@@ -1,31 +1,25 @@
 """The `AdminTransaction` on PostgreSQL, with psycopg's blocking API."""
 
-from __future__ import annotations
-
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import partial
 from itertools import count
 from math import ceil
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import psycopg
 import trio
 from psycopg.rows import tuple_row
+lazy from psycopg.pq.abc import PGconn
 
 from leases._sql.postgres._connect import connect
 from leases._sql.postgres._connection import note_warning
 from leases._sql.postgres._error_mapping import READ_ONLY, StatementFailed, statement_error
 from leases._sql.postgres._settings import script_settings
 from leases._sql.postgres._url import PostgresUrl
+lazy from actors.entities._stores._protocol import AdminTransaction
 
 from ._schema import HAS_SCHEMA
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator, Sequence
-
-    from psycopg.pq.abc import PGconn
-
-    from actors.entities._stores._protocol import AdminTransaction
 
 
 @contextmanager

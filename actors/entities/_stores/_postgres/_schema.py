@@ -1,7 +1,5 @@
 """The tables of a PostgreSQL store, and the scripts that create, migrate and check them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from actors.entities._stores._common import FENCED_RELEASE

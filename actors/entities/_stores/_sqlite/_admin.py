@@ -1,24 +1,18 @@
 """The `AdminTransaction` on a SQLite file."""
 
-from __future__ import annotations
-
 import os.path
 import sqlite3
 import time
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from leases._sql.sqlite._connection import GuardedConnection
 from leases._sql.sqlite._error_mapping import is_locked, store_error
 from leases._sql.sqlite._url import SqliteUrl
+lazy from actors.entities._stores._protocol import AdminTransaction
 
 from ._schema import read_metadata
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Sequence
-
-    from actors.entities._stores._protocol import AdminTransaction
-
 
 _LOCK_RETRY: Final = 0.001  # seconds; shorter than the pause that a busy store leaves for other writers
 

@@ -1,20 +1,15 @@
 """The operations of `EntityStore` that are the same for a SQLite file and for SQLite in memory."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Protocol
+lazy from sqlite3 import Connection
 
 from actors.entities._stores._common import without_skipped_channels
 from actors.entities._stores._scan import scan_sqlite
+lazy from actors.entities._stores._protocol import EntityId, RequestKey, StoredEntity, StoredMessage, StoredReply
+lazy from actors.entities._stores._scan import KeyRange, Row
 
 from . import _queries
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-    from sqlite3 import Connection
-
-    from actors.entities._stores._protocol import EntityId, RequestKey, StoredEntity, StoredMessage, StoredReply
-    from actors.entities._stores._scan import KeyRange, Row
 
 
 class _Run(Protocol):

@@ -1,14 +1,10 @@
 """The entity tables of a SQLite file."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy from sqlite3 import Connection
 
 from actors.entities._stores._common import FENCED_RELEASE
 from actors.entities._stores._metadata import SELECT_METADATA, adopt_count, new_metadata_row
-
-if TYPE_CHECKING:
-    from sqlite3 import Connection
 
 # Tables with values keep their rowid: a search of a WITHOUT ROWID table reads every large row that it passes.
 _FORMAT_1: Final = (

@@ -1,11 +1,11 @@
 """The `EntityStore` in a SQLite file."""
 
-from __future__ import annotations
-
 import time
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TYPE_CHECKING, final
+from typing import final
+lazy from sqlite3 import Connection
 
 from actors._jobs.table._sqlite._admit import admit
 from actors._jobs.table._sqlite._file import begin
@@ -13,18 +13,13 @@ from actors.entities._stores._common import single_state
 from actors.entities._stores._metadata import FORMAT, adopt_count, check_metadata
 from leases import SqliteStore
 from leases._sql.sqlite._clock import uptime
+lazy from actors._jobs.table._values import NewJob
+lazy from actors.entities._stores._metadata import StoreMetadata
+lazy from actors.entities._stores._protocol import EntityStore, Owners, Renewal, WriteBatch
 
 from . import _queries
 from ._operations import SqliteOperations
 from ._schema import SCHEMA, migrate, read_metadata
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
-    from sqlite3 import Connection
-
-    from actors._jobs.table._values import NewJob
-    from actors.entities._stores._metadata import StoreMetadata
-    from actors.entities._stores._protocol import EntityStore, Owners, Renewal, WriteBatch
 
 
 @asynccontextmanager

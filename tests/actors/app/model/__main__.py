@@ -1,7 +1,5 @@
 """`python -m tests.actors.app.model [--entities] [--count N] [--first SEED]`: run the model for many seeds."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

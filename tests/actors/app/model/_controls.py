@@ -1,7 +1,5 @@
 """The rules of `cancel` and `pause`, for the model and the acceptance suite."""
 
-from __future__ import annotations
-
 import attrs
 
 from ._options import CLAIM_WITHIN

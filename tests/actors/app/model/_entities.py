@@ -1,7 +1,5 @@
 """Workflows, topics and calls from outside the app, under the faults of each profile."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field

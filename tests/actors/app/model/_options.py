@@ -4,8 +4,6 @@ The model and the acceptance suite both describe a history with the records here
 and for waits, which find a key that stays held and a limit that is not reached.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import combinations, pairwise, permutations
 from math import inf

@@ -1,7 +1,5 @@
 """What one seed asks for, and the records of what then happens."""
 
-from __future__ import annotations
-
 from math import ceil, inf
 from random import Random
 

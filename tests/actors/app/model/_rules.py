@@ -1,7 +1,5 @@
 """The rules that a run must keep. Each yields one line per violation."""
 
-from __future__ import annotations
-
 from itertools import islice, pairwise
 from math import inf
 

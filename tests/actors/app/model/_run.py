@@ -1,7 +1,5 @@
 """Carry out a plan in a simulation, through the public API."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import deque

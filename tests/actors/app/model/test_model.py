@@ -1,7 +1,5 @@
 """The model, with each profile of faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.testing import run_simulation

@@ -1,7 +1,5 @@
 """Runs `_shop` in real processes, as an operator would."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ The tests copy it to `shop.py`. A workflow runs some first jobs, and then `finis
 to the file `effects`. With SHOP_CHANGED, it is the next release, whose stored data has changed as the manual allows.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time

@@ -1,7 +1,5 @@
 """The manual's workflows and the shop's stay correct when an operator retries, cancels or discards their jobs."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """After each procedure, every workflow that was in flight finishes, and each of its steps takes effect once."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

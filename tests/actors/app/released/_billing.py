@@ -1,7 +1,5 @@
 """The app that wrote `tests/formats/app-182ee1da`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal

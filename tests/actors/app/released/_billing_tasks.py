@@ -1,7 +1,5 @@
 """The Django task in `tests/formats/app-182ee1da`. Importing it configures Django, for the store in `TENURE_STORE`."""
 
-from __future__ import annotations
-
 import os
 
 import django

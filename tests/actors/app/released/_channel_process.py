@@ -4,8 +4,6 @@ Its argument is the store's URL. It prints each message that it gets as JSON. A 
 numbers, and EOF stops it between two messages.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from math import inf

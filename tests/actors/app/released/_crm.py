@@ -1,7 +1,5 @@
 """The app that wrote `tests/formats/app-6c548342`."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from datetime import date, time

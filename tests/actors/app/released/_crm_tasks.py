@@ -1,7 +1,5 @@
 """The Django task in `tests/formats/app-6c548342`. Importing it configures Django, for the store in `TENURE_STORE`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import django

@@ -1,7 +1,5 @@
 """Real processes of one program, each on the code of a release ("old") or of this version ("new")."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 from tests._polling import wait_for

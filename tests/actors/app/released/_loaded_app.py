@@ -11,8 +11,6 @@ file.
 Processes print the ledger as JSON. A turn can be rolled back, so entities keep their part of it in their state.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Never change a name, a signature, a type or a row of `JOBS`: they describe stored data.
 """
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, timedelta

@@ -1,7 +1,5 @@
 """Load a fixture into a new store. The functions block, and use none of the code under test."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """Run a Django task that a fixture has stored."""
 
-from __future__ import annotations
-
 import trio
 
 

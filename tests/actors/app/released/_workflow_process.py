@@ -4,8 +4,6 @@ Its arguments are the store's URL and the jobs to serve. It prints each run of a
 stdin starts those orders, `FIRST END read` prints their steps, and EOF stops it.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Its arguments are the store's URL, the path of a state file, and "write" or "ser
 it gets and each error as JSON, and EOF stops it.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

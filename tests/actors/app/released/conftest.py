@@ -1,7 +1,5 @@
 """Open the stores of a fixture. A test module names their folder with the fixture `folder`."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """The stores and exports that release 0.4.0 wrote open whole. tests/README.md describes them."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The stores that an `App` of release 0.2.0 wrote open whole. Each test sets the clock, so no date matters."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple

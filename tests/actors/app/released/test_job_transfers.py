@@ -1,7 +1,5 @@
 """Real processes move jobs from the table into channels and back, and are killed on the way."""
 
-from __future__ import annotations
-
 import json
 import signal
 

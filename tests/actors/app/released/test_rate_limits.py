@@ -1,7 +1,5 @@
 """A `rate_limit` holds through a deploy and its rollback."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """The members of a channel go from a release to this version and back, one at a time."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._polling import wait_for

@@ -1,7 +1,5 @@
 """Workflows in real processes of a release and of this version."""
 
-from __future__ import annotations
-
 import json
 import secrets
 

@@ -1,7 +1,5 @@
 """0.10.0 cannot read a datetime with a zone. It must keep such data, and must not run a handler with another value."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.cli import main

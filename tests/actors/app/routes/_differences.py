@@ -5,8 +5,6 @@ Each situation has the usual result, and those of the callers and stores that di
 looks there for its `phrase` and its error.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import psycopg

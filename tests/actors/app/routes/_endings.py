@@ -1,7 +1,5 @@
 """An app with one job of each kind, which ends as its argument says. It notes what it sees in the file `notes`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

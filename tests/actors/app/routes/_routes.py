@@ -1,7 +1,5 @@
 """The routes, and the `Route` through which a test makes calls."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The app under test, and the code that makes a `Call` on it. Child processes import this module."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import socket

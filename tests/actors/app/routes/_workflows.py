@@ -1,7 +1,5 @@
 """Workflows in which time passes. Their delays are short, because workers run them on a real clock."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The `route` fixture. Workers and their child processes start on demand, and last for all tests of this package."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from functools import cache
 

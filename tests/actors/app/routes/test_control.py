@@ -1,7 +1,5 @@
 """`get`, `list`, `result`, `cancel`, `retry`, `pause` and `resume`."""
 
-from __future__ import annotations
-
 from datetime import UTC, timedelta
 
 import pytest

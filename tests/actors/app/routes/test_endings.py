@@ -1,7 +1,5 @@
 """One table of the ways in which an attempt can end, for each kind of job, on each engine and in `app.testing()`."""
 
-from __future__ import annotations
-
 import os
 import re
 import runpy

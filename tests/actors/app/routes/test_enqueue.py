@@ -1,7 +1,5 @@
 """`enqueue` with each option, and `enqueue_many`."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import wait
 from datetime import UTC, datetime, timedelta, timezone

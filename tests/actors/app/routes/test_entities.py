@@ -1,7 +1,5 @@
 """Requests to an entity."""
 
-from __future__ import annotations
-
 from uuid import uuid4
 
 import pytest

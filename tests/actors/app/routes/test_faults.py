@@ -3,8 +3,6 @@
 These tests have workers of their own, with a short timeout, which reach PostgreSQL through a proxy.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from contextlib import ExitStack, closing, contextmanager, suppress

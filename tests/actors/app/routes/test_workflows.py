@@ -1,7 +1,5 @@
 """A workflow ends alike on a worker and in `app.testing()`."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """Run Django's commands for this project."""
 
-from __future__ import annotations
-
 import os
 
 from django.core.management import execute_from_command_line

@@ -1,7 +1,5 @@
 """Builders for the records that store tests write."""
 
-from __future__ import annotations
-
 from itertools import count
 from math import inf
 

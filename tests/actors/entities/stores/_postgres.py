@@ -1,7 +1,5 @@
 """Helpers for the tests of the PostgreSQL store."""
 
-from __future__ import annotations
-
 import traceback
 from contextlib import closing, contextmanager
 

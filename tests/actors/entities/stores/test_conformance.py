@@ -1,7 +1,5 @@
 """The `EntityStore` contract, on every backend."""
 
-from __future__ import annotations
-
 from math import inf
 from random import Random
 

@@ -1,7 +1,5 @@
 """Settings, locks and fsyncs that matter only in a power loss or a race between processes."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Stores of each format open whole and accept writes. test_cli.py covers the export format."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """The memory store on a virtual clock and in simulations."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import MockClock

@@ -3,8 +3,6 @@
 Trio's clock is frozen, so a client times out only when a test advances it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 

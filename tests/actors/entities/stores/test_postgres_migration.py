@@ -1,7 +1,5 @@
 """PostgreSQL: the migration from format 1, with processes of that format still connected."""
 
-from __future__ import annotations
-
 import psycopg
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """PostgreSQL with a standby: commits that it lacks, and failovers."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """SQLite: sharing the file, migration, and unusable files."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import sys

@@ -1,7 +1,5 @@
 """Store URLs and partition counts. Nothing here connects to a server."""
 
-from __future__ import annotations
-
 import traceback
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`App.around_attempt`, for jobs in threads, on Trio and on asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import asynccontextmanager, contextmanager, suppress

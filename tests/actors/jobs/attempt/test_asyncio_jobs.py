@@ -1,7 +1,5 @@
 """Jobs with `loop="asyncio"` that misbehave, with that loop in a thread and as the host of Trio."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

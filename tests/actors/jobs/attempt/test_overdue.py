@@ -1,7 +1,5 @@
 """Attempts that hang: past their timeout, and through restarts."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """`pause_on=` of jobs. The rules are tried in `tests/actors/workers`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from itertools import pairwise

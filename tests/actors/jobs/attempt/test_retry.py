@@ -1,7 +1,5 @@
 """`Retry`: a job chooses the time of its next attempt, with or without using one."""
 
-from __future__ import annotations
-
 import copy
 import logging
 import pickle

@@ -1,7 +1,5 @@
 """Which failures a stop signal excuses, under each program that can host an app."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

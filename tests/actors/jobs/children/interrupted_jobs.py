@@ -1,7 +1,5 @@
 """Jobs with `process=True` that are interrupted inside a library. Each step that they reach is noted."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import multiprocessing

@@ -1,7 +1,5 @@
 """The same logging in a thread and in a child process. This module configures a part of it, and the tests the rest."""
 
-from __future__ import annotations
-
 import array
 import io
 import logging

@@ -1,7 +1,5 @@
 """An app with `process=True` jobs. They leave their evidence in the working directory that their worker starts in."""
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import logging

@@ -1,7 +1,5 @@
 """An exception that a child process logs keeps its class and data, and the job's own object stays unchanged."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

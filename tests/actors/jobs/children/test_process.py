@@ -1,7 +1,5 @@
 """Jobs with `process=True`, in an app that runs in the test's process."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """Jobs with `process=True` under the programs that run an app, and their signals and deploys."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A timeout or a cancellation in a child process is a `TimeoutError` to the job, and to no library."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._subprocess import ROOT, Child, environment

@@ -1,7 +1,5 @@
 """A log record of a child process is treated like that of a thread."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

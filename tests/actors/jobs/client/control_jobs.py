@@ -1,7 +1,5 @@
 """Jobs that run until they are cancelled, for a worker in another process."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time

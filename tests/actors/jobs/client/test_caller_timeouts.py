@@ -1,7 +1,5 @@
 """The timeouts of `ask`, `send` and `result` hold for every caller, whatever the store does."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Enqueue and ask from any code: Trio, asyncio, threads, forked processes and scripts, on real stores."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import textwrap

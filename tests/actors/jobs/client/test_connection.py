@@ -1,7 +1,5 @@
 """`connection=`: jobs commit and roll back with the application's transaction. Django's is in `tests/actors/django`."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import sqlite3

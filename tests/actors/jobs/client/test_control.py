@@ -1,7 +1,5 @@
 """`Job.get`, `result`, `list`, `cancel`, `retry`, `pause` and `resume`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """`at=`, `unique=`, `lock=`, `global_concurrency=` and `enqueue_many`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest

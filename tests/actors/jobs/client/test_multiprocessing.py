@@ -1,7 +1,5 @@
 """A child of `multiprocessing` enqueues into the store that its parent has opened."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._subprocess import collect, start

@@ -1,7 +1,5 @@
 """On PostgreSQL, a process without a running app follows the same rules as one that runs it."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import signal

@@ -1,7 +1,5 @@
 """`unique=` with `connection=`: no transaction waits for another, and none keeps a job from starting."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import product

@@ -1,7 +1,5 @@
 """Each tick runs once, across processes, handovers, crashes and clock skew. Simulated time starts at midnight."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime
 from itertools import pairwise

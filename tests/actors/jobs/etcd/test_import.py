@@ -1,7 +1,5 @@
 """Moving jobs between channels and the table survives a crash or a pause at every store call, and spares the rest."""
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from copy import copy

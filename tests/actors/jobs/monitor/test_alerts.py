@@ -1,7 +1,5 @@
 """The `tenure_jobs_*` metrics, and the manual's alert rules on real scrapes, as promtool evaluates them."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """A search selects only the jobs that the operator has named."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from types import SimpleNamespace

@@ -6,8 +6,6 @@ run takes never decides whether a job is due. A survey follows each operation th
 Copies have no keys, and no job with a key is held: the contract leaves open when such a job gets or loses its key.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, replace
 from itertools import count

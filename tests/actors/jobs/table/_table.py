@@ -1,7 +1,5 @@
 """A job table under test, whose rows SQL can age so that no test has to wait."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import trio

@@ -1,7 +1,5 @@
 """A job table on each store."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.leases.conftest import _run_virtual

@@ -1,7 +1,5 @@
 """Conformance: claims, settlements, surveys and hints."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

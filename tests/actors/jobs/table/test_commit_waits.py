@@ -1,7 +1,5 @@
 """Conformance: a job that waits for a commit has its place behind its lock key from its insert."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors._jobs.table._commit_waits import wait_delay

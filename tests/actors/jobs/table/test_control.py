@@ -1,7 +1,5 @@
 """Finding, listing, cancelling and pausing jobs, and the results that they keep, on every store."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

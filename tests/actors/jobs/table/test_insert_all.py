@@ -1,7 +1,5 @@
 """Conformance: atomic inserts and unique keys, with both the async and the blocking calls."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Conformance: `max_running`, which is an app's `global_concurrency`."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

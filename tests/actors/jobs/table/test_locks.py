@@ -1,7 +1,5 @@
 """Conformance: lock keys. A store may leave a new job `INCOMING` until a survey, so tests survey before they look."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

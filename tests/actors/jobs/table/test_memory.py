@@ -1,7 +1,5 @@
 """What is particular to the job table of `embedded:` and of simulations."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

@@ -3,8 +3,6 @@
 `make soak` sets TENURE_TEST_JOB_SEEDS to run more seeds.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

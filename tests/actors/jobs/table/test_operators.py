@@ -1,7 +1,5 @@
 """Conformance: counts, pages, retries, deletions and the cleanup."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors._jobs.table import _values

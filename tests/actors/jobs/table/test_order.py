@@ -1,7 +1,5 @@
 """Conformance: the order of jobs with one time, and what a backward step of the store's clock must not change."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors._jobs.table._memory import MemoryTables

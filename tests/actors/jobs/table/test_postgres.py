@@ -1,7 +1,5 @@
 """What only the job table on PostgreSQL does: locks, floors, hints, vacuum, and routines that outlive a release."""
 
-from __future__ import annotations
-
 import random
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Lock keys, unique keys and limits under what only PostgreSQL has: overlapping transactions and open snapshots."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from contextlib import AsyncExitStack, suppress

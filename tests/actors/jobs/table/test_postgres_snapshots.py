@@ -1,7 +1,5 @@
 """Under an open snapshot, lock keys and limits skip the dead rows, and stay exact."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import psycopg

@@ -1,7 +1,5 @@
 """Conformance: opening, declaring and inserting."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Conformance: the pace of a queue, which is an app's `rate_limit`."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 

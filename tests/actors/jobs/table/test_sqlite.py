@@ -1,7 +1,5 @@
 """What is particular to the job table in a SQLite file: fsyncs, locks, signals, clocks and query plans."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import sys

@@ -1,7 +1,5 @@
 """Blocking inserts on SQLite that share a transaction with other threads, or that a signal handler interrupts."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Conformance: holding and releasing jobs."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors._jobs.table._values import AttemptRecord, HeldJob, QueueDeclaration, State

@@ -1,7 +1,5 @@
 """Conformance: joining, heartbeats, rescues and leaving."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

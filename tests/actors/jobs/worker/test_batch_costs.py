@@ -1,7 +1,5 @@
 """A job of a large batch costs the database about as much as one of a small batch, whatever its options are."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import product

@@ -3,8 +3,6 @@
 Trio's clock moves only where a test moves it, and never as far as the next poll.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """Delays are measured on the system clock, also right after it has stepped or the machine has resumed."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Running jobs through outages, pauses, crashes and shutdowns."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 

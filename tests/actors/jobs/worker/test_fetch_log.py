@@ -1,7 +1,5 @@
 """The debug log that says why a worker does not fetch a job."""
 
-from __future__ import annotations
-
 import logging
 import time
 

@@ -1,7 +1,5 @@
 """A process's jobs in the `tenure_channels_*` metrics, which are the same for the job table and for channels."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, nullcontext
 
 import pytest

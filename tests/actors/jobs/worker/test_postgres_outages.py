@@ -1,7 +1,5 @@
 """An app on a real PostgreSQL that restarts, is read-only or loses commits. `tests/acceptance` has long outages."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import ExitStack
 from functools import partial

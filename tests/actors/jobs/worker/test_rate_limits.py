@@ -1,7 +1,5 @@
 """`rate_limit=`. The rules of the stores are in `tests/actors/jobs/table/test_rates.py`."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import sqlite3

@@ -1,7 +1,5 @@
 """Which job starts when: priority across processes, turns among job types, and the limit on threads."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from dataclasses import dataclass

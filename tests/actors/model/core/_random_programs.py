@@ -4,8 +4,6 @@ One chain of asks runs at a time. Told messages and the tasks of nurseries touch
 the same time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import types

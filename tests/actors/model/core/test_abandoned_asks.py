@@ -1,7 +1,5 @@
 """Asks whose caller is cancelled or times out."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,19 +1,14 @@
 """Deadlock detection for asks, without false positives."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from actors import ActorCrashed, AskCycle, DeferredReply, Inbox, System, open_system
+from actors import ActorCrashed, AskCycle, DeferredReply, Inbox, Ref, System, open_system
 from tests.actors._systems import Ask, Do, Doer, DoNow, Hold, Recorder, busy, outcome_of, supervised
-
-if TYPE_CHECKING:
-    from actors import Ref
 
 
 def ask(ref: Ref[Any], message: Any) -> Do:

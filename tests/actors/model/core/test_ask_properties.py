@@ -1,7 +1,5 @@
 """Property test: random concurrent and nested asks never hang."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """`ask(msg, timeout=...)` behaves like `trio.fail_after` around the call, on every kind of ref."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from datetime import timedelta

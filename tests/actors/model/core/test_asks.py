@@ -1,7 +1,5 @@
 """Asks, replies and their errors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """An actor does not continue beside a blocking call that it began, and waits for a thread as for mailbox space."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import asynccontextmanager, contextmanager, suppress
 from math import inf

@@ -1,7 +1,5 @@
 """Checkpoints, time slices and cancellation safety."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

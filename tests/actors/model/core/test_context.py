@@ -1,7 +1,5 @@
 """Context variables and the actor's service context."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 import pytest

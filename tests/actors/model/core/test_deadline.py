@@ -1,7 +1,5 @@
 """The deadline read from a suspended task matches Trio's for any nesting of cancel scopes."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from math import inf
 

@@ -1,7 +1,5 @@
 """Following asks backward never hides a deadlock that a search of the whole wait-for graph would report."""
 
-from __future__ import annotations
-
 import logging
 import random
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A wait between actors that cannot end raises, and one that can end does not."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

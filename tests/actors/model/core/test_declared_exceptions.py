@@ -1,7 +1,5 @@
 """An exception that a handler declares with `raises=` fails only its request."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging

@@ -1,7 +1,5 @@
 """Deferred replies with `DeferredReply`."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

@@ -1,7 +1,5 @@
 """At-most-once delivery, and the outcome of undeliverable messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

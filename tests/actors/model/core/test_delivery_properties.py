@@ -1,10 +1,9 @@
 """Property test: under random cancellation, crashes and stops, messages keep their order and have one outcome."""
 
-from __future__ import annotations
-
 import logging
+from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -46,9 +45,6 @@ from tests.actors._outcome_recorder import (
 )
 from tests.actors._policies import policies
 from tests.actors._systems import Crash, Do, Doer, cell_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 class Sibling(Actor[Crashing]):

@@ -1,7 +1,5 @@
 """A step that the dispatcher or an ask takes cannot be told from one that Trio takes, as with `inline=False`."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

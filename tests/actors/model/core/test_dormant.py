@@ -3,8 +3,6 @@
 The test kit has no dormant actors, so these tests open their own systems.
 """
 
-from __future__ import annotations
-
 import gc
 import itertools
 import signal

@@ -1,7 +1,5 @@
 """Draining despite crashes and abandoned asks."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -3,8 +3,6 @@
 The floods count their messages, and a slice has at most 64, so no test measures time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

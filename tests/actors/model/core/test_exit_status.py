@@ -1,7 +1,5 @@
 """A shutdown that interrupts a program neither hides its `sys.exit`, nor gives advice that it cannot follow."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager
 

@@ -1,7 +1,5 @@
 """The mistakes of a first program, and a start that never ends, lead to their fixes."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import time

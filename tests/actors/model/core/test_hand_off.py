@@ -1,7 +1,5 @@
 """Tells between `def` handlers, which run in the sender's task if inline dispatch is on. Both paths behave alike."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 
 import attrs

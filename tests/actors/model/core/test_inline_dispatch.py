@@ -1,7 +1,5 @@
 """When asks run inline, and that they otherwise behave like queued asks."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`help()` and an editor's completion show only the interface of `System` and `Ref`."""
 
-from __future__ import annotations
-
 from actors import System
 from tests.actors._systems import Do, Doer
 

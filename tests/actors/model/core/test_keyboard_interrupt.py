@@ -1,7 +1,5 @@
 """Ctrl-C under plain `trio.run`, just as a task that has registered for a wakeup is about to suspend."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import MockClock

@@ -1,7 +1,5 @@
 """The order of termination notices, the ticks of an old instance, and what a shutdown does with accepted work."""
 
-from __future__ import annotations
-
 import pickle
 import re
 

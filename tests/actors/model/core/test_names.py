@@ -1,7 +1,5 @@
 """Actor names, paths and lookup."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

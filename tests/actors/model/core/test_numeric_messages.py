@@ -1,7 +1,5 @@
 """An actor accepts an `int` for a `float`, as type checkers do."""
 
-from __future__ import annotations
-
 import enum
 
 import pytest

@@ -1,7 +1,5 @@
 """Exception propagation from `open_system`, and systems nested in an existing runtime."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Message ordering."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """An instance holds context managers with `context.enter`, and leaves no scope open in any other way."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 
 import pytest

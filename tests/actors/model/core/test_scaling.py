@@ -1,7 +1,5 @@
 """Costs do not grow faster than the work. The tests count executed lines, so they do not depend on the machine."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import contextmanager
 

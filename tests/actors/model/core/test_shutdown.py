@@ -1,7 +1,5 @@
 """Graceful shutdown. The shutdown deadline (D) is 10 s after the request, and the work deadline (W) is 9 s."""
 
-from __future__ import annotations
-
 import functools
 
 import pytest

@@ -1,7 +1,5 @@
 """Spawning and readiness."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Stashing messages, and switching behavior with `become`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Stopping, draining and killing actors."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """`ActorContext.start_thread`. These tests use the real clock, because a virtual one would not wait for a thread."""
 
-from __future__ import annotations
-
 import sys
 import threading
 

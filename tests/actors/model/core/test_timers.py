@@ -1,7 +1,5 @@
 """One-shot and periodic timers."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 import attrs

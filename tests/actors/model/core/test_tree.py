@@ -1,10 +1,9 @@
 """Deep and wide actor trees, and background tasks."""
 
-from __future__ import annotations
-
 import gc
 import sys
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import trio
@@ -24,9 +23,6 @@ from tests.actors._trees import (
     spawns,
     virtual,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 DEPTH = 4096
 

@@ -1,7 +1,5 @@
 """`System.wait_idle`: what it waits for, what it ignores, and what it says when it is given up."""
 
-from __future__ import annotations
-
 import re
 import signal
 from functools import partial

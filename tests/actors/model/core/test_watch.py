@@ -1,7 +1,5 @@
 """A watcher is notified exactly once when an actor terminates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

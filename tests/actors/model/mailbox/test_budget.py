@@ -1,7 +1,5 @@
 """Mailboxes that charge their messages to a budget."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Counting, retaining and publishing dead letters."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Bounded mailboxes and backpressure."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

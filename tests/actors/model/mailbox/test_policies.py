@@ -1,7 +1,5 @@
 """Mailbox policies that drop messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """Property test: mailbox contents and order match a list-based model."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

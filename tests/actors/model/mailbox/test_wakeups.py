@@ -1,7 +1,5 @@
 """A fast receiver wakes its blocked senders together, except in a test system. So these use `open_system`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import asynccontextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Actors that other processes can import. Their annotations are strings, which are evaluated late."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decorators below `@method`, and tools that inspect a class."""
 
-from __future__ import annotations
-
 import doctest
 import inspect
 import pickle

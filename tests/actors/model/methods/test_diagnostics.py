@@ -1,7 +1,5 @@
 """Logs, traces, dumps and the dashboard name a method with its class, and never show its arguments."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from opentelemetry.sdk.trace import TracerProvider

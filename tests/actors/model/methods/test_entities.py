@@ -3,8 +3,6 @@
 `python -m tests.actors.model.methods.test_entities FOLDER` wrote `tests/formats/calls-1`.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import sys

@@ -1,7 +1,5 @@
 """Overrides, mixins and behaviors share the message of the method that defined it."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 
 import pytest

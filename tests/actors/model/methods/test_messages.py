@@ -1,7 +1,5 @@
 """A method's message goes wherever another message does, within one process."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import functools

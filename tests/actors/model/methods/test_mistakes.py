@@ -1,7 +1,5 @@
 """Each likely mistake with methods gets an error that shows the right spelling."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Methods across child processes, nodes and clusters."""
 
-from __future__ import annotations
-
 import os
 from datetime import date
 from types import ModuleType

@@ -1,7 +1,5 @@
 """An actor that records what it has handled, and whether its key ever had two instances."""
 
-from __future__ import annotations
-
 import trio
 
 from actors import Actor, Call, method

@@ -1,7 +1,5 @@
 """Messages race with the expiry, crashes, drains and a shutdown: each is handled once and in order, or reported."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

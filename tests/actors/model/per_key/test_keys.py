@@ -1,7 +1,5 @@
 """Restarts, stops, deadlocks, settings and shutdowns of the actors of a `PerKey`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """`per_key(label=)` shows a key in its actor's name, and cannot harm a path, the log or a sender."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

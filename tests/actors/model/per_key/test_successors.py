@@ -1,7 +1,5 @@
 """Which messages reach the next actor of a key."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

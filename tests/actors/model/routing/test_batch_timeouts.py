@@ -1,7 +1,5 @@
 """In a batch, the timeout or crash of one item costs no other item."""
 
-from __future__ import annotations
-
 import math
 import time
 

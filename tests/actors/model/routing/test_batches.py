@@ -1,7 +1,5 @@
 """`Pool.map` and `Pool.for_each`."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import signal

@@ -1,7 +1,5 @@
 """The advice on pools in "Patterns for actors"."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Groups, routers and pools under membership changes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A large group finds its least loaded member with an index, and picks the member that a scan of all loads would."""
 
-from __future__ import annotations
-
 import logging
 import random
 from contextlib import suppress

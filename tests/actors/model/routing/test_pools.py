@@ -1,7 +1,5 @@
 """A pool works wherever a ref does."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import pickle

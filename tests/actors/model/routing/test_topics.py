@@ -1,7 +1,5 @@
 """Publish/subscribe topics."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The actors of the tests of stopping. They use only the API of 0.3.0, so that the same trees run on that release."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager, suppress
 
 import attrs

@@ -1,7 +1,5 @@
 """Run a service in a subprocess, and stop it with a real signal. No service here declares `needs=`."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import contextmanager
 

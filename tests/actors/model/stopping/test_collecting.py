@@ -1,7 +1,5 @@
 """A draining parent collects the results of the children that need it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import attrs

@@ -1,7 +1,5 @@
 """Deadlock detection covers Tenure's own waits: for a context manager, and for the cleanup of other actors."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A child that feeds its parent cannot cost the parent its backlog in a shutdown, or extend that backlog."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """In a shutdown, every actor stays open until all have finished their work, and what could never end is ended."""
 
-from __future__ import annotations
-
 import gc
 from contextlib import suppress
 from typing import Never

@@ -1,7 +1,5 @@
 """A shutdown loses nothing that a task, a thread, an entity or a job of several steps is holding."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 

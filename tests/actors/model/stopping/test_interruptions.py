@@ -1,7 +1,5 @@
 """Work that Tenure has interrupted does not look finished, and a lost claim ends all work under it."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

@@ -1,7 +1,5 @@
 """A shutdown that loses a message is unhealthy, and names the cause and the remedy."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -3,8 +3,6 @@
 The model knows only how long each handler and hook takes, and to whom it sends. It knows nothing of the stop order.
 """
 
-from __future__ import annotations
-
 import random
 
 import attrs

@@ -1,7 +1,5 @@
 """The report and the log of a shutdown name what has gone wrong, and what to do about it."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The sans-I/O order of a shutdown's steps, on random trees with random ties."""
 
-from __future__ import annotations
-
 import random
 from math import inf
 

@@ -3,8 +3,6 @@
 Each program takes the `steps` that its author has applied to order the shutdown.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

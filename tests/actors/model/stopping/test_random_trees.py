@@ -1,7 +1,5 @@
 """Random trees of slow, stuck and dependent actors lose no result that fits the time, and commit no half-done work."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

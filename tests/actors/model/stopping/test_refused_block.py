@@ -1,7 +1,5 @@
 """A call that a shutdown refuses in the `open_system` block does not discard the messages that actors have accepted."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 
 import pytest

@@ -1,7 +1,5 @@
 """Each remedy that a shutdown logs works when it is followed as written."""
 
-from __future__ import annotations
-
 import logging
 import queue
 import signal

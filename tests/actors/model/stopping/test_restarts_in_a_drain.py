@@ -1,7 +1,5 @@
 """A shutdown restarts an actor only for work that waits for it."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The shutdown of a server: a hub with temporary children, and an actor that replies from tasks."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

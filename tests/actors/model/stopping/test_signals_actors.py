@@ -1,7 +1,5 @@
 """A signal loses no message between ordinary actors, or else the exit status says so."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

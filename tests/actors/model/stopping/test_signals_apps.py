@@ -1,7 +1,5 @@
 """At a signal, the jobs and actors of an app finish their work, and can still use each other and its entities."""
 
-from __future__ import annotations
-
 import pytest
 
 from ._signals import output_after, service

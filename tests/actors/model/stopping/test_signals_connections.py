@@ -1,7 +1,5 @@
 """At a signal, connections answer their requests, get their pushes, and reach other actors from their hooks."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """At a signal, entities store what the actors still send them, and their turns can still use the actors."""
 
-from __future__ import annotations
-
 import pytest
 
 from ._signals import healthy_output, output_after, service

@@ -1,7 +1,5 @@
 """Under `tenure run`, a refusal ends the main function normally only after a signal."""
 
-from __future__ import annotations
-
 import pytest
 
 from ._signals import service

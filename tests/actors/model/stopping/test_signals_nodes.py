@@ -1,7 +1,5 @@
 """At a signal, a node keeps its links until its actors have stopped, and takes no more requests from its peers."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

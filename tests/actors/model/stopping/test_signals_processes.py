@@ -1,7 +1,5 @@
 """At a signal, actors in child processes finish their backlogs, and exchange last messages with the parent's."""
 
-from __future__ import annotations
-
 import os
 import signal
 

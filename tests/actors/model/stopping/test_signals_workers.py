@@ -1,7 +1,5 @@
 """At a signal, workers and schedules take no more work, and what is running still reaches the actors."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests._ports import free_port

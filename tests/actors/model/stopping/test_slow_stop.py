@@ -1,7 +1,5 @@
 """The warning of a slow stop gives only advice that the application can follow."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """In a shutdown, a timer runs while others rely on its actor, and cannot keep adding to their backlogs."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.lowlevel

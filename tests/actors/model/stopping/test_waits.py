@@ -1,7 +1,5 @@
 """How long a stop waits: longer for an actor that progresses, and no longer for one that is stuck."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, suppress
 
 import pytest

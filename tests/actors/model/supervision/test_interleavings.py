@@ -1,8 +1,6 @@
 """Supervision invariants under many interleavings of failures, asks and stops."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -15,7 +13,9 @@ from actors import (
     ActorStopped,
     Child,
     Exit,
+    Ref,
     Request,
+    System,
     handles,
     one_for_all,
     one_for_one,
@@ -24,9 +24,6 @@ from actors import (
 from actors.testing import explored
 from tests._scale import scaled
 from tests.actors._systems import Crash
-
-if TYPE_CHECKING:
-    from actors import Ref, System
 
 NAMES = "abc"
 

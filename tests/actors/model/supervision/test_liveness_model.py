@@ -8,8 +8,6 @@ Leaves set timers, run tasks and watch each other. A run collects what contradic
 - liveness: permanent children run again, in start order, and a shutdown processes or reports their messages.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A child keeps its ref and mailbox when a restart reaches it through nested supervisors."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """The children of an actor that restarts first finish the messages that they were told."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from pathlib import Path
 

@@ -1,11 +1,10 @@
 """Property tests: supervision matches a simple model, and random teardown of a tree loses nothing."""
 
-from __future__ import annotations
-
 import functools
 import logging
+from collections.abc import Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest.mock import patch
 
 import attrs
@@ -36,9 +35,6 @@ from lifecycle import TaskGroup
 from tests._scale import scaled
 from tests.actors._systems import Crash, Do, Doer, cell_of
 from tests.actors._trees import Member, calls, raises, settled, sleeps, small_system, supervises
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 STRATEGIES: dict[str, Any] = {"one_for_one": one_for_one, "one_for_all": one_for_all, "rest_for_one": rest_for_one}
 

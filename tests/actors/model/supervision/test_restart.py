@@ -1,7 +1,5 @@
 """Crashes and restarts."""
 
-from __future__ import annotations
-
 import logging
 from typing import Any
 

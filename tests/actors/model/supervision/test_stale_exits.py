@@ -1,7 +1,5 @@
 """A supervisor decides about the current incarnation of a child, never about an earlier one."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

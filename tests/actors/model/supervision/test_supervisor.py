@@ -1,7 +1,5 @@
 """Supervision strategies, directives and restart limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """`max_restarts=math.inf` never gives up, and keeps no history."""
 
-from __future__ import annotations
-
 import gc
 import math
 import weakref

@@ -1,7 +1,5 @@
 """Snapshots from `System.dump`."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

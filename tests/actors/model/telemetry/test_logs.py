@@ -1,9 +1,8 @@
 """Actor log events include the path, generation and trace ID."""
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
 import structlog
@@ -15,9 +14,6 @@ from actors.tracing import OpenTelemetryTracer
 from tests.actors._systems import Ask, Do, Doer, DoNow, outcome_of
 from tests.actors._trees import raises, settled, small_system, virtual
 from tests.lifecycle.test_logs import configured
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @pytest.fixture

@@ -1,14 +1,14 @@
 """Actor metrics, aggregated by class, stay accurate as actors start and stop."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 import trio
 from hypothesis import given, strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client.registry import Collector
 
 from actors import ActorMetrics, Child, Inbox, InvalidSetting, SystemStopped, one_for_one
 from actors._model.core._inspection import SAMPLE_BATCH
@@ -18,11 +18,6 @@ from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from tests._prometheus import Numbers, numbers_of
 from tests.actors._systems import Ask, Do, Doer, Note, Recorder, outcome_of
 from tests.actors._trees import raises, settled, sleeps, small_system, virtual
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from prometheus_client.registry import Collector
 
 
 def parsed(metrics: ActorMetrics | Callable[[], tuple[int, str, bytes]]) -> Numbers:

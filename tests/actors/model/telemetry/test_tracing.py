@@ -1,7 +1,5 @@
 """Request tracing."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Awaitable, Generator

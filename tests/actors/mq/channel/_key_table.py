@@ -1,7 +1,5 @@
 """The content, lease and cleanup owner of every key of a channel."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from tests.leases._key_tables import KeyRule, KeyTable

@@ -1,21 +1,13 @@
 """Capacity limits and backpressure, also with concurrent producers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
+from actors.mq import Producer
+from actors.mq._channel._records import Scope
 from actors.mq._payload._codec import pack
 
-from .._clients import all_payload_modes, consume, is_empty, numbers, take
-
-if TYPE_CHECKING:
-    from actors.mq import Producer
-    from actors.mq._channel._records import Scope
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, all_payload_modes, consume, is_empty, numbers, take
 
 QUARTER = 256 * 1024
 

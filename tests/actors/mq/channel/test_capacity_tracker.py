@@ -1,14 +1,13 @@
 """`CapacityTracker`: freed counters may be stale, but reservations are exact."""
 
-from __future__ import annotations
-
 import random
 from math import inf
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
+import trio.testing
 from msgspec.structs import replace
 
 from actors.mq import open_channels
@@ -20,9 +19,6 @@ from leases import Changed, Compare, Get, KeyValue, MemoryStore, Put, Removed
 from leases.memory import Retention
 from leases.memory._engine import Engine
 from tests._scale import scaled
-
-if TYPE_CHECKING:
-    import trio.testing
 
 KEYS = ChannelKeys.of("main", 7)
 PLAIN = Meta(

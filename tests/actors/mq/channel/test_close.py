@@ -1,7 +1,5 @@
 """Closing an endpoint is idempotent and prompt, even if the store is down."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os
@@ -9,21 +7,15 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, open_channels
+from actors.mq import ChannelClosed, Consumer, Producer, open_channels
 from tests._subprocess import collect
 from tests.leases._recording import StoreLog
 
-from .._clients import all_payload_modes, consume, keys_of, numbers, own_lease, take
-
-if TYPE_CHECKING:
-    from actors.mq import Consumer, Producer
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, all_payload_modes, consume, keys_of, numbers, own_lease, take
 
 ROOT = Path(__file__).parents[4]
 

@@ -1,7 +1,5 @@
 """Conflicts after a long run of successful commits, when transactions omit their reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from actors.mq._channel._conditional_writer import OMIT_READS_AFTER

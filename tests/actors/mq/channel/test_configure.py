@@ -1,7 +1,5 @@
 """A worker's own settings, and changes of the stored ones."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from math import inf
 

@@ -1,7 +1,5 @@
 """Without a `retention`, a channel keeps its messages and dead letters, and expires once it was left empty."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from math import inf

@@ -1,34 +1,26 @@
 """A client closes each live endpoint once before itself, even if some fail."""
 
-from __future__ import annotations
-
 import gc
 import weakref
+from collections.abc import Generator
 from contextlib import contextmanager, nullcontext
 from random import Random
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import pytest
 import trio
 import trio.testing
 
 from actors import open_system
-from actors.mq import ChannelClosed, ClientClosed, CloseFailed, open_channels
+from actors.mq import ChannelClient, ChannelClosed, ClientClosed, CloseFailed, Consumer, Producer, open_channels
 from actors.mq._channel._endpoint import EndpointRegistry
 from actors.testing import run_virtual
 from leases import MemoryPayloads, MemoryStore, StoreClosed
 from tests._scale import scaled
 from tests.leases._recording import StoreLog
 
-from .._clients import own_lease
+from .._clients import Process, SharedStores, own_lease
 from .._steps import Steps, at_each_step
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from actors.mq import ChannelClient, Consumer, Producer
-
-    from .._clients import Process, SharedStores
 
 
 class Child:

@@ -1,8 +1,6 @@
 """Creating and joining channels, and cleanup after crashed members."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -17,18 +15,24 @@ from actors.mq import (
     ChannelNotFound,
     ChannelSettings,
     ConsumerPresent,
+    Producer,
     SettingRefused,
     open_channels,
 )
 from leases import MemoryPayloads, MemoryStore, StoreClosed, StoreError, StoreLimits
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, lease_of_payloads, numbers, own_lease, take
-
-if TYPE_CHECKING:
-    from actors.mq import Producer
-
-    from .._clients import Process, SharedStores
-
+from .._clients import (
+    Process,
+    SharedStores,
+    all_payload_modes,
+    consume,
+    is_empty,
+    keys_of,
+    lease_of_payloads,
+    numbers,
+    own_lease,
+    take,
+)
 
 # -- creation
 

@@ -1,9 +1,8 @@
 """The lease and deleter of every written key match `CHANNEL_KEYS`."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
 import pytest
@@ -14,12 +13,7 @@ from tests.actors.mq.channel._key_table import CHANNEL_KEYS, MEMBER, READY, SHAR
 from tests.leases._key_tables import LEASE_KEYS
 from tests.leases._recording import Deleted, StoreLog, Written
 
-from .._clients import consume, is_empty, keys_of, numbers, own_lease, take
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, consume, is_empty, keys_of, numbers, own_lease, take
 
 TABLE = CHANNEL_KEYS.merged(LEASE_KEYS)
 

@@ -1,7 +1,5 @@
 """The key layout: every key has a rule, and names never collide."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, strategies as st
 

@@ -1,24 +1,16 @@
 """The leases that a member renews, with and without `keep_shared_leases`."""
 
-from __future__ import annotations
-
 import gc
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
-from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, open_channels
+from actors.mq import MPSC, ChannelBroken, ChannelClosed, ChannelNotFound, Consumer, Producer, open_channels
 from leases import MemoryPayloads, StoreUnavailable
 from tests._scale import scaled
 from tests.leases._recording import Deleted, StoreLog, Written
 
-from .._clients import consume, keys_of, lease_of_payloads, numbers, own_lease
-
-if TYPE_CHECKING:
-    from actors.mq import Consumer, Producer
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, consume, keys_of, lease_of_payloads, numbers, own_lease
 
 FOR_LONG = scaled(400.0, 4000.0)
 """Seconds; longer than the TTL of any channel lease."""

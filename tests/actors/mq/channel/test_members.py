@@ -1,9 +1,7 @@
 """`ChannelMembers` follows the store and isolates corrupt records."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -13,9 +11,6 @@ from actors.mq._channel._members import ChannelMembers, SubChannel
 from actors.mq._channel._records import MemberRecord, SubChannelRecord, encode_json
 from leases import NewerFormat, RecordDamaged
 from tests.leases._simulated_processes import SimulatedProcess, simulated_process
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -1,24 +1,17 @@
 """Named channels: creation races, stale names and isolation."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import pytest
 import trio
 
-from actors.mq import ChannelBroken, open_channels
+from actors.mq import ChannelBroken, Consumer, Producer, open_channels
 from actors.mq._channel._keys import name_key
 from leases import NO_LEASE, StoreUnavailable
+from leases.memory import FaultKind
 from tests.leases._recording import Deleted, StoreLog, Written
 
-from .._clients import consume, keys_of, name_in, numbers, own_lease
-
-if TYPE_CHECKING:
-    from actors.mq import Consumer, Producer
-    from leases.memory import FaultKind
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, consume, keys_of, name_in, numbers, own_lease
 
 FRAMES = name_key("default", "frames")
 

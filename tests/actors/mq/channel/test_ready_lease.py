@@ -1,7 +1,5 @@
 """On a server store, new messages avoid a silent consumer after 5 s, and nothing else changes until its `ttl`."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

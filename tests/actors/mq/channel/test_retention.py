@@ -1,7 +1,5 @@
 """Retention, channel expiry, and the administrative operations."""
 
-from __future__ import annotations
-
 from math import inf, nan
 
 import pytest

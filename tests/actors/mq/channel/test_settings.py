@@ -1,7 +1,5 @@
 """Validation and defaults of `ChannelSettings`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,9 +1,5 @@
 """A minimal fake store for one sub-channel, which applies the commits of a `Backlog` atomically."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from msgspec import msgpack
 
 from actors.mq._channel._records import (
@@ -17,10 +13,8 @@ from actors.mq._channel._records import (
     size_of,
 )
 from actors.mq._consumer._backlog import Backlog, BacklogLimits
-
-if TYPE_CHECKING:
-    from actors.mq._consumer._offset_commit import OffsetCommit
-    from actors.mq._consumer._progress import UnackedMessage
+from actors.mq._consumer._offset_commit import OffsetCommit
+from actors.mq._consumer._progress import UnackedMessage
 
 Name = tuple[str, int]
 """A message: its producer and its number."""

@@ -1,9 +1,5 @@
 """Acks, nacks, ack timeouts, dead letters, fencing and at-most-once delivery."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
@@ -11,6 +7,8 @@ from actors.mq import MPSC, DeliveryEnded, NoMessage, SettingRefused
 from actors.testing import eventually
 
 from .._clients import (
+    Process,
+    SharedStores,
     all_payload_modes,
     consume,
     is_empty,
@@ -22,10 +20,6 @@ from .._clients import (
     payloads_of,
     take,
 )
-
-if TYPE_CHECKING:
-    from .._clients import Process, SharedStores
-
 
 # -- ack and nack
 

@@ -1,10 +1,7 @@
 """Sub-channel assignment converges although each consumer decides alone, from a possibly stale member list."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -12,10 +9,7 @@ from hypothesis import given, strategies as st
 
 from actors.mq._consumer._rebalance import Assignment, assign
 
-from .._clients import consume, keys_of, numbers
-
-if TYPE_CHECKING:
-    from .._clients import Process
+from .._clients import Process, consume, keys_of, numbers
 
 Owners = dict[str, str | None]
 

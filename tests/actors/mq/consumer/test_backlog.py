@@ -1,7 +1,5 @@
 """`Backlog`: delivery order, suspects after a crash, and offset commits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from math import inf
 

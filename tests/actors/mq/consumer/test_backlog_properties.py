@@ -1,7 +1,5 @@
 """A stateful property test of `Backlog` against a reference model, across closes and crashes."""
 
-from __future__ import annotations
-
 from hypothesis import settings, strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 

@@ -1,22 +1,14 @@
 """The dead-letter limit: drop policy, payload cleanup and the drop counter."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
 from actors import DoNotRetry
+from actors.mq import Consumer
+from actors.mq._channel._records import DeadLetterPolicy
 from actors.mq._consumer._offsets import MAX_CANDIDATES, MAX_DROPS
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, numbers
-
-if TYPE_CHECKING:
-    from actors.mq import Consumer
-    from actors.mq._channel._records import DeadLetterPolicy
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, all_payload_modes, consume, is_empty, keys_of, numbers
 
 policies = pytest.mark.parametrize("policy", ["drop_oldest", "drop_newest"])
 

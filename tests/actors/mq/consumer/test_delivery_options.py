@@ -1,9 +1,6 @@
 """Producer weights, and message headers, TTLs, delays and priorities."""
 
-from __future__ import annotations
-
 from time import time
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -11,11 +8,17 @@ import trio
 from actors.mq import ChannelClosed, Consumer, Message, Outgoing, SettingRefused
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, payloads_of, take
-
-if TYPE_CHECKING:
-    from .._clients import Process, SharedStores
-
+from .._clients import (
+    Process,
+    SharedStores,
+    all_payload_modes,
+    consume,
+    is_empty,
+    main_payload_modes,
+    numbers,
+    payloads_of,
+    take,
+)
 
 # -- weights
 

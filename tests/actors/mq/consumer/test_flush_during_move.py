@@ -1,7 +1,5 @@
 """`flush` reports lost acks whose transaction also moves messages."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

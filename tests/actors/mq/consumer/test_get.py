@@ -1,24 +1,25 @@
 """Getting messages in order, without loss or duplicates, for every payload path."""
 
-from __future__ import annotations
-
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
-from actors.mq import MPSC, ChannelClosed, NoMessage
+from actors.mq import MPSC, ChannelClosed, Message, NoMessage
+from actors.mq._consumer._receiver import Delivery
 from tests._scale import scaled
 
-from .._clients import all_payload_modes, consume, is_empty, main_payload_modes, numbers, payloads_of, take
-
-if TYPE_CHECKING:
-    from actors.mq import Message
-    from actors.mq._consumer._receiver import Delivery
-
-    from .._clients import Process, SharedStores
-
+from .._clients import (
+    Process,
+    SharedStores,
+    all_payload_modes,
+    consume,
+    is_empty,
+    main_payload_modes,
+    numbers,
+    payloads_of,
+    take,
+)
 
 # -- ordering
 

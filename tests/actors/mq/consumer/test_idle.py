@@ -1,7 +1,5 @@
 """An idle channel costs only its lease renewals."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import trio

@@ -1,7 +1,5 @@
 """What an idle consumer reads does not grow with the number of consumers."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,18 +1,16 @@
 """Channel maintenance: eviction, surplus sub-channels and cleanup after departed producers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
-from actors.mq import ChannelClosed, DeliveryEnded
+from actors.mq import ChannelClosed, Consumer, DeliveryEnded, Producer
 from actors.mq._consumer._work_sharing import WorkSharing
 from leases import StoreUnavailable
 from tests._scale import scaled
 
 from .._clients import (
+    Process,
+    SharedStores,
     consume,
     is_empty,
     keys_of,
@@ -21,11 +19,6 @@ from .._clients import (
     numbers,
     take,
 )
-
-if TYPE_CHECKING:
-    from actors.mq import Consumer, Producer
-
-    from .._clients import Process, SharedStores
 
 LARGE = b"x" * 5000
 

@@ -1,7 +1,5 @@
 """A message that waits for isolation holds back its producer's later ones."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from actors.mq._consumer._ready_queue import ReadyQueue

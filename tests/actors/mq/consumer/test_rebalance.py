@@ -1,27 +1,17 @@
 """Rebalancing: each message goes to one consumer while consumers join, leave and crash."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Sequence
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 
-from actors.mq import MPSC, ConsumerPresent
-from leases import Changed
+from actors.mq import MPSC, ChannelClient, ChannelSnapshot, Consumer, ConsumerPresent, Producer
+from leases import Change, Changed
 from tests._scale import scaled
 
-from .._clients import consume, is_empty, keys_of, numbers, own_lease, take
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from actors.mq import ChannelClient, ChannelSnapshot, Consumer, Producer
-    from leases import Change
-
-    from .._clients import Process, SharedStores
+from .._clients import Process, SharedStores, consume, is_empty, keys_of, numbers, own_lease, take
 
 SOON = 1.0
 """Seconds in which all unblocked work completes."""

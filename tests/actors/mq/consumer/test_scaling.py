@@ -1,7 +1,5 @@
 """Work sharing between consumers, and backlogs that are larger than a consumer's memory."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from collections import Counter

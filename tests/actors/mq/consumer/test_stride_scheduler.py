@@ -1,7 +1,5 @@
 """`StrideScheduler`: evenly spread turns in proportion to weight."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import attrs

@@ -1,17 +1,11 @@
 """`SubChannelReader`: timers and capacity counters."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
+import trio.testing
 
 from actors.mq import open_channels
 from actors.mq._consumer._maintenance import IDLE_FOR
-
-if TYPE_CHECKING:
-    import trio.testing
 
 
 async def test_each_delayed_message_wakes_an_idle_consumer(autojump_clock: trio.testing.MockClock) -> None:

@@ -1,7 +1,5 @@
 """Run the channel model or the worker model over a range of seeds, or replay one seed with a trace."""
 
-from __future__ import annotations
-
 import argparse
 import faulthandler
 import random

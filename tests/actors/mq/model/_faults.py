@@ -1,7 +1,5 @@
 """Store proxies that inject errors and latency into the calls of one simulated process."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, suppress
 from math import inf
 

@@ -1,7 +1,5 @@
 """The reference model: the state of each message, derived only from what producers and consumers observe."""
 
-from __future__ import annotations
-
 from math import inf
 
 import attrs

@@ -4,8 +4,6 @@ The event loop blocks while a statement runs, so no virtual time passes, and the
 virtual clock from a file. An outage is a real restart. Notifications arrive in real time, so a replay may differ.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import time

@@ -1,7 +1,5 @@
 """Simulated application processes: each has one client and one producer or consumer."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

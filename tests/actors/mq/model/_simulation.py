@@ -1,7 +1,5 @@
 """Random operations on one channel, followed by a fault-free drain and an audit of both stores."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from contextlib import AsyncExitStack, suppress

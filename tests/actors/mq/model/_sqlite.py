@@ -3,8 +3,6 @@
 Threads cannot follow a virtual clock, so the store's workers are stepped on the event loop instead.
 """
 
-from __future__ import annotations
-
 from math import inf
 from unittest.mock import patch
 

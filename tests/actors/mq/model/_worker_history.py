@@ -1,7 +1,5 @@
 """What the worker model observes. All times are `time.monotonic()`, which a simulation also gives to threads."""
 
-from __future__ import annotations
-
 from math import inf
 
 import attrs

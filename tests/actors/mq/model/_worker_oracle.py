@@ -1,7 +1,5 @@
 """The eight rules for workers, checked against a finished `History`."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from math import inf
 

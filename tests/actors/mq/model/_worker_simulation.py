@@ -1,7 +1,5 @@
 """Run `ChannelWorker`s on simulated hosts under a random workload, with kills, deploys and store outages."""
 
-from __future__ import annotations
-
 import logging
 import random
 import threading

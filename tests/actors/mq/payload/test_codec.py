@@ -1,7 +1,5 @@
 """The payload codec: exact round trips, unsupported values and corruption."""
 
-from __future__ import annotations
-
 import array
 import enum
 import math

@@ -1,9 +1,8 @@
 """The benchmark of multi-megabyte frames between processes."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 
@@ -12,16 +11,11 @@ from benchmarks._common._harness import CaseFailed, interleave
 from benchmarks._peers._flow import Job
 from benchmarks.channels import _cases
 from benchmarks.channels._engines import Channel
-from benchmarks.channels._servers import servers
+from benchmarks.channels._servers import Servers, servers
 from benchmarks.channels._tables import flow_lines, flows
 from benchmarks.channels._traffic import WorkerPool
 from leases import MemoryStore
 from tests._missing import skip_or_fail
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from benchmarks.channels._servers import Servers
 
 CONSUMERS: Final = (1, 2, 4, 8)
 SMALL: Final = 256 * 1024

@@ -1,24 +1,17 @@
 """Large payloads are copied as little as possible, and small ones are fetched in batches."""
 
-from __future__ import annotations
-
 import tracemalloc
 from array import array
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 import pytest
 import trio
 
-from actors.mq import open_channels
+from actors.mq import ChannelClient, open_channels
 from leases import MemoryStore
+from leases.payload import Parts
 from leases.payload._coordinated import CoordinatedPayloads
 from tests.leases.payload._redis import RedisServer
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from actors.mq import ChannelClient
-    from leases.payload import Parts
 
 SIZE = 64 * 1024**2
 

@@ -1,7 +1,5 @@
 """Nested payloads have the bytes and the errors that encoding each value with its own call gives, as in 0.7.0."""
 
-from __future__ import annotations
-
 import array
 import copy
 import enum

@@ -1,10 +1,9 @@
 """NumPy array payloads, read with and without NumPy."""
 
-from __future__ import annotations
-
 import math
 import sys
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -12,9 +11,6 @@ from actors.mq import PayloadRefused
 from actors.mq._payload._codec import OUT_OF_BAND, Packed, pack, unpack
 
 from .test_codec import Tensor, exactly
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 numpy: Any = pytest.importorskip("numpy", reason="numpy comes with the extra `test`")
 

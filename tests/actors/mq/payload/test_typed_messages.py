@@ -1,7 +1,5 @@
 """Strings, nested data and typed messages (payload format 2)."""
 
-from __future__ import annotations
-
 import array
 import dataclasses
 from collections import OrderedDict

@@ -3,16 +3,16 @@
 It reports each message before settling it, so the parent's record is complete even after a kill.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys
 import time
 import traceback
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from multiprocessing.connection import Connection
+from typing import Any, Literal, TypeVar
 
 import attrs
 import trio
@@ -29,10 +29,6 @@ from actors.mq import (
 )
 from actors.testing import eventually
 from leases import LeasesError, StoreLimits
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from multiprocessing.connection import Connection
 
 TTL = 3
 """Seconds."""

@@ -1,15 +1,13 @@
 """Child processes, and the etcd namespace and Redis server that they share."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal
 import threading
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
@@ -18,17 +16,12 @@ from actors.mq import ChannelClient, open_channels
 from actors.mq._channel._keys import ids_name
 from actors.mq._channel._records import Meta, read
 from actors.testing import eventually
-from leases import open_store
+from leases import KeyValue, open_store
+from tests.leases._etcd import EtcdServer
+from tests.leases.payload._redis import RedisServer
 
 from ._child import LIMITS, TTL, Command, Event, Setup, main
 from ._controlled import SLOW, START, ControlledProcess
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
-
-    from leases import KeyValue
-    from tests.leases._etcd import EtcdServer
-    from tests.leases.payload._redis import RedisServer
 
 # A fork server with preloaded modules starts a child in milliseconds instead of a second.
 _LATE = [

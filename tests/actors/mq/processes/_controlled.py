@@ -1,7 +1,5 @@
 """The parent's handle for a child process: commands, replies and events."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

@@ -4,8 +4,6 @@ Its arguments are the URLs of the two stores. It leaves a dead letter and a back
 stdin acknowledges that, puts message 10 and closes.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 

@@ -3,8 +3,6 @@
 Arguments: store URL, command. A consumer prints each payload, and acknowledges all except `hold`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

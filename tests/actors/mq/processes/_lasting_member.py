@@ -3,8 +3,6 @@
 Arguments: the store's URL, and its first number. It prints one line per event: its name and a message number.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Arguments: etcd URL, Redis URL, command. It prints one line per event: its name and a message number.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from contextlib import suppress

@@ -1,25 +1,18 @@
 """A workload whose producer and consumer processes fail at random and are replaced. Tests and soaks share it."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING
 
 import attrs
 import trio
 
 from ._child import TTL
-from ._controlled import START, CommandFailed, ProcessExited
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    from ._children import ProcessGroup
-    from ._controlled import ControlledProcess
+from ._children import ProcessGroup
+from ._controlled import START, CommandFailed, ControlledProcess, ProcessExited
 
 FATES = ("killed", "killed", "left in good order", "slept too long")
 

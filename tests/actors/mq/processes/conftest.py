@@ -1,8 +1,6 @@
 """Shared etcd and Redis servers. A test that disrupts a server starts its own."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
@@ -10,11 +8,7 @@ from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer
 
 from ._children import open_site
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
-    from ._children import Site
+lazy from ._children import Site
 
 
 @pytest.fixture(scope="session")

@@ -1,23 +1,15 @@
 """Killed processes and poison messages cause no message loss and no leaks."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
 from actors.testing import eventually
+from tests.leases._etcd import EtcdServer
+from tests.leases.payload._redis import RedisServer
 
 from ._child import TTL
-from ._children import run_scenarios
+from ._children import Site, run_scenarios
 from ._controlled import SLOW
-
-if TYPE_CHECKING:
-    from tests.leases._etcd import EtcdServer
-    from tests.leases.payload._redis import RedisServer
-
-    from ._children import Site
 
 HANDED_OVER = TTL + 2 + SLOW
 """Seconds allowed for failover from a dead process."""

@@ -1,7 +1,5 @@
 """The default retention on real stores, also for a channel that a running process of a release has created."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Conformance rows that depend on transactions, leases, watches or quotas, on real etcd and Redis."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from functools import partial
 

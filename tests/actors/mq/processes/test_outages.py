@@ -1,9 +1,6 @@
 """Stores that are unreachable, restart or lose their data."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
@@ -13,11 +10,8 @@ from tests.leases._proxy import open_proxy
 from tests.leases.payload._redis import RedisServer
 
 from ._child import TTL
-from ._children import open_site, run_scenarios
+from ._children import Child, Site, open_site, run_scenarios
 from ._controlled import SLOW, CommandFailed
-
-if TYPE_CHECKING:
-    from ._children import Child, Site
 
 
 async def test_store_outages_and_restarts(etcd: EtcdServer, redis: RedisServer) -> None:

@@ -1,23 +1,16 @@
 """Processes that are paused past their lease are fenced when they resume."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
 
 import pytest
 
 from actors.testing import eventually
+from tests.leases._etcd import EtcdServer
+from tests.leases.payload._redis import RedisServer
 
 from ._child import TTL
-from ._children import run_scenarios
+from ._children import Child, Site, run_scenarios
 from ._controlled import SLOW, CommandFailed
-
-if TYPE_CHECKING:
-    from tests.leases._etcd import EtcdServer
-    from tests.leases.payload._redis import RedisServer
-
-    from ._children import Child, Site
 
 FORGOTTEN = TTL + 2 + SLOW
 """Seconds until a paused process's lease has expired."""

@@ -1,24 +1,17 @@
 """Rare races between clients, reproduced in one process."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
 
-from actors.mq import open_channels
+from actors.mq import ChannelClient, open_channels
 from actors.mq._channel._keys import ids_name
-from leases import NO_LEASE, CompareFailed, IdAllocator, MemoryPayloads, MemoryStore
+from leases import NO_LEASE, CompareFailed, IdAllocator, MemoryClient, MemoryPayloads, MemoryStore, WatchStream
 
 from .._clients import Remote
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from actors.mq import ChannelClient
-    from leases import MemoryClient, WatchStream
 
 
 class GatedWatches(Remote):

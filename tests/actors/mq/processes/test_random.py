@@ -1,18 +1,13 @@
 """Random process failures under load."""
 
-from __future__ import annotations
-
 import os
 from random import randrange
-from typing import TYPE_CHECKING
 
 import pytest
 
 from ._child import TTL
+from ._children import Site
 from ._workload import RandomWorkload
-
-if TYPE_CHECKING:
-    from ._children import Site
 
 SECONDS = 15.0
 

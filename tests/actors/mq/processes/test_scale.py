@@ -1,8 +1,6 @@
 """Many members, etcd failover and TLS."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
@@ -11,16 +9,11 @@ from actors.mq import open_channels
 from actors.testing import eventually
 from tests.leases._certificates import Certificates
 from tests.leases._etcd import EtcdCluster, EtcdServer
+from tests.leases.payload._redis import RedisServer
 
 from ._child import LIMITS, TTL
+from ._children import Site
 from ._controlled import START
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.leases.payload._redis import RedisServer
-
-    from ._children import Site
 
 PRODUCERS = 160
 CONSUMERS = 8

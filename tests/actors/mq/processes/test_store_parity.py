@@ -1,24 +1,18 @@
 """Channels behave the same on the embedded store as on etcd with Redis."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from functools import partial
 from secrets import token_hex
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
 from hypothesis import Phase, given, settings, strategies as st
 
-from actors.mq import ChannelClient, Headers, Outgoing, open_channels
+from actors.mq import ChannelClient, Headers, Message, Outgoing, Producer, open_channels
+from actors.mq._channel._records import DeadLetterPolicy
 from actors.testing import eventually
-
-if TYPE_CHECKING:
-    from actors.mq import Message, Producer
-    from actors.mq._channel._records import DeadLetterPolicy
-    from tests.leases._etcd import EtcdServer
-    from tests.leases.payload._redis import RedisServer
+from tests.leases._etcd import EtcdServer
+from tests.leases.payload._redis import RedisServer
 
 DELIVERIES = 3
 Lane = tuple[str, int]

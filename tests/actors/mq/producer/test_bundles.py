@@ -1,7 +1,5 @@
 """Batches of small messages are bundled into one value when the payload store is separate."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Capacity limits that change while producers run are exact, and wake waiting puts."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

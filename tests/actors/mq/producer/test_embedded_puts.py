@@ -1,9 +1,7 @@
 """A put to an embedded store is visible as soon as it returns, and takes no virtual time."""
 
-from __future__ import annotations
-
+from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -12,9 +10,6 @@ from actors.mq import ChannelClosed, NoMessage, open_channels
 from leases import MemoryStore
 
 from .._clients import keys_of, numbers
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

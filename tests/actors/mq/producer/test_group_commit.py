@@ -1,15 +1,13 @@
 """Group commit: the producers of one client share transactions without blocking or failing each other."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 import trio.testing
 
-from actors.mq import ChannelClosed, open_channels
+from actors.mq import ChannelClient, ChannelClosed, Producer, open_channels
 from actors.testing import eventually
 from leases import MemoryPayloads, MemoryStore
 from tests._scale import scaled
@@ -17,15 +15,8 @@ from tests.actors.mq.channel._key_table import CHANNEL_KEYS
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
 
-from .._clients import Remote, consume, is_empty, keys_of
+from .._clients import Process, Remote, SharedStores, consume, is_empty, keys_of
 from .._steps import Steps, at_each_step
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from actors.mq import ChannelClient, Producer
-
-    from .._clients import Process, SharedStores
 
 remote = pytest.mark.parametrize("shared", [*scaled([], ["fetched"]), "inline beside fetched"], indirect=True)
 """Makes the coordination store asynchronous, like a networked one."""

@@ -1,17 +1,16 @@
 """Puts store each message once and in order, despite store faults."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
 from actors.mq import ChannelClosed, Outgoing, PayloadRefused, PayloadTooLarge, PutInterrupted
 from leases import PermissionRefused
+from leases.memory import FaultKind
 from tests._scale import scaled
 
 from .._clients import (
+    Process,
+    SharedStores,
     all_payload_modes,
     consume,
     is_empty,
@@ -22,12 +21,6 @@ from .._clients import (
     own_lease,
     take,
 )
-
-if TYPE_CHECKING:
-    from leases.memory import FaultKind
-
-    from .._clients import Process, SharedStores
-
 
 # -- commits
 

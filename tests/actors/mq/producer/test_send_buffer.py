@@ -1,7 +1,5 @@
 """`SendBuffer`: ordering, distribution over sub-channels, and capacity."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

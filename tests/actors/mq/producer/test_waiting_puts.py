@@ -1,7 +1,5 @@
 """A put that waits for long logs why."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

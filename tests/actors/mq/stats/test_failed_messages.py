@@ -1,7 +1,5 @@
 """Listing dead letters, and redriving or deleting one by id."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

@@ -1,9 +1,8 @@
 """Channel snapshots match a reference model and have no side effects."""
 
-from __future__ import annotations
-
+from collections.abc import Awaitable, Callable
 from math import log2
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -16,6 +15,7 @@ from actors.mq import (
     ChannelClient,
     ChannelNotFound,
     ChannelSettings,
+    ChannelSnapshot,
     Consumer,
     Message,
     Outgoing,
@@ -32,11 +32,6 @@ from actors.mq._stats._revision_reader import RevisionReader
 from leases import NO_LEASE, MemoryPayloads, MemoryStore
 from tests._scale import scaled
 from tests.leases._recording import StoreLog
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors.mq import ChannelSnapshot
 
 READS = {"get", "range", "count"}
 STATED = 11.0  # seconds until a consumer has stored its in-flight count

@@ -1,8 +1,6 @@
 """Inspection paginates large key ranges on a real etcd."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import pytest
 import trio
@@ -13,9 +11,6 @@ from actors.mq._channel._records import Offsets, encode_packed
 from leases import Put, open_store
 from tests.leases._etcd import EtcdServer
 from tests.leases._recording import StoreLog
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 MANY = 100_000
 AT_ONCE = 125  # keys per transaction

@@ -1,26 +1,19 @@
 """Channel metrics: valid output, bounded labels, monotonic counters and correct values."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
+import trio.testing
 from prometheus_client import CollectorRegistry, generate_latest
 
 from actors._queue_metrics import EVENTS, METRICS
-from actors.mq import ChannelMetrics, open_channels
+from actors.mq import ChannelClient, ChannelMetrics, Producer, open_channels
 from actors.mq._payload._codec import pack
 from leases import MemoryPayloads, MemoryStore
 from lifecycle import MetricsUnavailable
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from tests._prometheus import Numbers, numbers_of
-
-if TYPE_CHECKING:
-    import trio.testing
-
-    from actors.mq import ChannelClient, Producer
 
 
 def parsed(metrics: ChannelMetrics) -> Numbers:

@@ -1,7 +1,5 @@
 """A connection, and a client that sends and reads single frames without wsproto."""
 
-from __future__ import annotations
-
 import trio
 import trio.testing
 

@@ -1,7 +1,5 @@
 """Close codes, pings, departures and the shutdown."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Framing as in sections 5, 7 and 8 of RFC 6455."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

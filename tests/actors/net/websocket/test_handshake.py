@@ -1,7 +1,5 @@
 """Requests, origins and refusals."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """`listen(health_path=)` and `listen(pings=False)`."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

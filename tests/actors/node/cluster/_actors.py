@@ -1,7 +1,5 @@
 """Actors for the cluster tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

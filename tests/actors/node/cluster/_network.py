@@ -1,7 +1,5 @@
 """Simulated hosts: bridged network namespaces, with packet loss from nftables and latency from VDE."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil
@@ -9,18 +7,15 @@ import subprocess
 import tempfile
 import threading
 import time
+from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
+from typing import Self
 
 import pytest
 import trio
 
 from tests._missing import skip_or_fail
 from tests._subprocess import TIMEOUT
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from typing import Self
 
 TOOLS = {"ip": "iproute2", "nft": "nftables", "vde_switch": "vde-switch", "wirefilter": "vde-wirefilter"}
 

@@ -4,8 +4,6 @@ It prints events as JSON lines and reads one command per line: `watch b`, `ask b
 the speaker on node `b`; `tell` uses the cached ref.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,21 +1,17 @@
 """Start and control `_peer` processes, and collect their events."""
 
-from __future__ import annotations
-
 import json
 import os
+import signal
 import sys
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 
 from actors.testing import eventually
 from tests._subprocess import running
-
-if TYPE_CHECKING:
-    import signal
-    from collections.abc import AsyncGenerator, Mapping
 
 START = 60.0
 """The startup timeout in seconds, generous for loaded machines."""

@@ -1,14 +1,11 @@
 """Node certificates from a test CA."""
 
-from __future__ import annotations
-
 import ssl
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+import trustme
 
 from actors.node import NodeSettings
-
-if TYPE_CHECKING:
-    import trustme
 
 
 def tls(authority: trustme.CA, *names: str) -> dict[str, Any]:

@@ -1,17 +1,12 @@
 """Fencing of a member that is paused past its TTL, with real processes and etcd."""
 
-from __future__ import annotations
-
 import signal
-from typing import TYPE_CHECKING
 
 import pytest
 
 from actors.testing import eventually
 from tests.actors.node.cluster._processes import START, peer
-
-if TYPE_CHECKING:
-    from tests.leases._etcd import EtcdServer
+from tests.leases._etcd import EtcdServer
 
 pytest.importorskip("leases.etcd")
 

@@ -1,9 +1,7 @@
 """Groups and routers over several nodes."""
 
-from __future__ import annotations
-
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -15,9 +13,6 @@ from actors.testing import eventually
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import ClusterEnvironment, Member
 from transport.link._errors import Why
-
-if TYPE_CHECKING:
-    pass
 
 
 @attrs.frozen

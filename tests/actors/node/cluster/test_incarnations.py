@@ -1,7 +1,5 @@
 """Only the process that joined under a name may connect under it."""
 
-from __future__ import annotations
-
 from actors import Child, one_for_one
 from actors.node import Node, NodeActor, NodeSettings
 from actors.testing import eventually, open_test_system

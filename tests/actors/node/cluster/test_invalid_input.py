@@ -1,10 +1,9 @@
 """Invalid input to a running node is rejected and counted, and does not affect other links."""
 
-from __future__ import annotations
-
 import ssl
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import msgspec
@@ -31,9 +30,6 @@ from transport.link._link import Link
 from transport.link._links import Links
 from transport.link._outbox import Lane
 from transport.link._settings import Identity
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable
 
 WITHIN = 60.0
 """The timeout in seconds, generous for loaded machines."""

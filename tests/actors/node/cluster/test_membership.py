@@ -1,9 +1,6 @@
 """Joining, leaving and lease loss, and their effect on links. Uses a virtual clock and real sockets."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
 
 import attrs
 import pytest
@@ -17,9 +14,6 @@ from actors.testing import eventually, open_test_system
 from tests.actors.node.cluster._actors import Echo, Speaker
 from tests.actors.node.cluster._virtual import TTL, ClusterEnvironment
 from transport.link._acceptor import Acceptor
-
-if TYPE_CHECKING:
-    pass
 
 
 async def crash() -> None:

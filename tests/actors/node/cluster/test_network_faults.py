@@ -1,12 +1,11 @@
 """Failure detection under network partitions, packet loss and process pauses."""
 
-from __future__ import annotations
-
 import signal
 import time
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 
@@ -15,9 +14,6 @@ from tests._missing import skip_or_fail
 from tests._ports import free_port
 from tests.actors.node.cluster._network import Network
 from tests.actors.node.cluster._processes import START, Peer, peer
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
 
 PATIENCE = 4.0
 

@@ -1,7 +1,5 @@
 """Clusters on a `Leases` that something else uses too."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """A cluster of real processes that share a SQLite file or a PostgreSQL database."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """A value reaches a child process, and returns from it, as `pickle` copies it."""
 
-from __future__ import annotations
-
 import pickle
 import socket
 from collections import Counter, OrderedDict, UserDict, defaultdict

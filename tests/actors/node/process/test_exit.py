@@ -1,7 +1,5 @@
 """A child process may finish its exit, and its exit leaves the parent's shared memory alone."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """A program gives the same results whether its actors run in its own process or in child processes."""
 
-from __future__ import annotations
-
 import ast
 import json
 import logging

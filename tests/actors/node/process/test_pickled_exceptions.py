@@ -1,7 +1,5 @@
 """A declared exception whose class only `pickle` can create arrives from a child process as that class."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

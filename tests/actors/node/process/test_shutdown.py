@@ -1,7 +1,5 @@
 """A child process shares its parent's lifetime, shutdown deadline and shutdown report."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """The start of a child process: its release, the processes beside it, and the messages that arrive meanwhile."""
 
-from __future__ import annotations
-
 import tomllib
 
 import pytest

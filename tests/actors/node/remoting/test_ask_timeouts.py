@@ -1,7 +1,5 @@
 """The timeout of an ask applies to remote actors, directly and through a proxy."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """A drain processes the messages whose sends have completed, and a shutdown reports those that come too late."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

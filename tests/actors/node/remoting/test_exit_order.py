@@ -1,7 +1,5 @@
 """A remote actor's messages arrive before its termination notice."""
 
-from __future__ import annotations
-
 import gc
 import random
 from contextlib import asynccontextmanager

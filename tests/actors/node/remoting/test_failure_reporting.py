@@ -1,7 +1,5 @@
 """Remoting hides no failure, leaves no caller waiting forever, and retains no stopped actor."""
 
-from __future__ import annotations
-
 import fcntl
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Requests that are in flight while one link replaces another, on a network with random delays."""
 
-from __future__ import annotations
-
 import gc
 import random
 

@@ -1,7 +1,5 @@
 """Every actor whose `join` succeeded gets every broadcast, whatever the size of the groups and of the link's queues."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

@@ -1,7 +1,5 @@
 """A node that is shutting down is treated like one that is down, and authenticated nodes have no limit."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 import trio

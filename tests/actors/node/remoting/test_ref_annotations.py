@@ -1,7 +1,5 @@
 """The messages that a sent ref accepts if its type is a union of calls, a protocol, a literal or `Any`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Generic, Literal, Protocol, TypeVar
 
 import attrs

@@ -1,7 +1,5 @@
 """Remote refs behave like local refs."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A ref can be a field of a message or reply between nodes."""
 
-from __future__ import annotations
-
 import gc
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A ref that is passed on to a third node works through the nodes that passed it on."""
 
-from __future__ import annotations
-
 import gc
 import random
 from contextlib import AsyncExitStack, asynccontextmanager

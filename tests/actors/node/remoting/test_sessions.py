@@ -1,7 +1,5 @@
 """The effect of disconnects and lost nodes on refs, requests and watches."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

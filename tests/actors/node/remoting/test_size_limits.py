@@ -1,7 +1,5 @@
 """Messages and replies between nodes whose `LinkSettings.bulk_frame` differs."""
 
-from __future__ import annotations
-
 import attrs
 import pytest
 import trio

@@ -1,7 +1,5 @@
 """Remote spawning and the lifetime of spawned actors."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import attrs

@@ -1,7 +1,5 @@
 """Trace context and baggage follow the message, locally and across nodes, and never come from the spawner."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import attrs

@@ -1,7 +1,5 @@
 """Trace propagation and span parentage across nodes."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`python -m tests.actors.testing.simulation [--seeds N] [--first N] [SCENARIO ...]`: run many seeds."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -1,7 +1,5 @@
 """Tenure's distributed guarantees, checked under random faults. The hosts run ordinary application code."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

@@ -1,7 +1,5 @@
 """Each scripted fault, as application code sees it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tenure's guarantees hold under random faults, and the checks fail when a bug is planted."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An application with lazy imports is simulated like one with eager imports."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Application code that uses clocks, entropy, threads, files, sockets or processes is simulated, or named."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import queue

@@ -1,7 +1,5 @@
 """Failure reports, fault reduction and replay."""
 
-from __future__ import annotations
-
 import gc
 import random
 import re

@@ -1,7 +1,5 @@
 """The opt-in fault `slow_disk`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A simulation fails on an assertion or exception that no code has seen, and reports a seed that does not replay."""
 
-from __future__ import annotations
-
 import time
 from contextlib import nullcontext, suppress
 from functools import partial

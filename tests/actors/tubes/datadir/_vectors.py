@@ -1,7 +1,5 @@
 """Test vectors: tube names with their hashes and partitions (of 4096)."""
 
-from __future__ import annotations
-
 import random
 
 VECTORS: tuple[tuple[bytes, int, int], ...] = (

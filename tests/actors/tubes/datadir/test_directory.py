@@ -1,15 +1,14 @@
 """Data directory initialization, validation and locking."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -29,9 +28,6 @@ from actors.tubes._datadir._topology_file import encode_topology
 from lifecycle import FileLayer, LocalFiles
 from tests._scale import scaled
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 FILES = LocalFiles()
 DATA = Path("/data")

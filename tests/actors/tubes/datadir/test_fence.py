@@ -1,7 +1,5 @@
 """A server that has lost its claim changes no file, and reports no write as successful."""
 
-from __future__ import annotations
-
 import os
 import time
 

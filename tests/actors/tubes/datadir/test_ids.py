@@ -1,10 +1,9 @@
 """Job IDs are consecutive across the server and never reused, even after a crash or power loss."""
 
-from __future__ import annotations
-
 import errno
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -16,13 +15,9 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, IdSequence
 from actors.tubes._datadir._ids_file import IdsFile
 from actors.tubes._datadir._topology import Topology
 from actors.tubes._errors import JobIdsExhausted
+from lifecycle import FileLayer
 from tests._scale import scaled
 from tests.lifecycle._metadata import run_inline
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lifecycle import FileLayer
 
 DATA = Path("/data")
 TOPOLOGY = Topology("0" * 32, 1, (0,))

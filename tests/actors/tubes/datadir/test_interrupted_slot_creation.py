@@ -1,7 +1,5 @@
 """A slot directory that a killed server created is made durable before the data directory counts as initialized."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

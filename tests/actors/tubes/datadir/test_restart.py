@@ -1,12 +1,10 @@
 """Stopping, killing and restarting a server process with a data directory."""
 
-from __future__ import annotations
-
 import signal
 import sys
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -17,9 +15,6 @@ from actors.tubes._datadir._ids import ID_BLOCK_SIZE
 from lifecycle import LocalFiles
 from tests._scale import scaled
 from tools.conformance import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 SLOTS = 4
 

@@ -1,7 +1,5 @@
 """The mapping of tube names to slots is deterministic and stateless."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Format compatibility and validation of the topology, label and ID files."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,18 +1,12 @@
 """Send the same commands to several servers and compare their replies."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import trio
 
-from ._conversations import OBSERVER, ClientGroup, Leave, Rest, Say, shorten
+from ._conversations import OBSERVER, ClientGroup, Connect, Leave, Rest, Say, Step, shorten
 from ._differences import alike
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from ._conversations import Connect, Step
 
 GRACE = 5.0
 """The reply timeout in seconds."""

@@ -1,13 +1,11 @@
 """Scripted multi-client conversations that can be replayed against any server."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket
 import struct
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Any
 
 import attrs
 import trio
@@ -17,9 +15,6 @@ from actors.tubes import TubeClient, TubeDisconnected
 from tests.actors.tubes._oracle import inserted, split_replies
 
 from ._differences import plain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 READY = 30.0  # timeout for each wait, in seconds
 
@@ -63,7 +58,7 @@ class Rest:
     """A step that waits until all one-second timers have expired."""
 
 
-Step: TypeAlias = "Say | Finish | Leave | Rest"
+type Step = Say | Finish | Leave | Rest
 
 _PLACE = re.compile(rb"<(\d+x?|mine)>")
 NO_JOB = b"99999999"

@@ -4,15 +4,10 @@ Compared conversations never contain the input in `LINES`. Differences in `REPLI
 Each entry has a test. Process, version, host and log file statistics are not compared.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 
 @attrs.frozen

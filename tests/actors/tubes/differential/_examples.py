@@ -3,8 +3,6 @@
 `TENURE_EXAMPLES=50` runs 50 times as many random ones and enables shrinking, which takes minutes.
 """
 
-from __future__ import annotations
-
 import os
 
 from hypothesis import HealthCheck, Phase, settings

@@ -1,7 +1,5 @@
 """Hypothesis strategies for client commands and conversations."""
 
-from __future__ import annotations
-
 import re
 
 import attrs

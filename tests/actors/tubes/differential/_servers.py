@@ -1,25 +1,19 @@
 """The servers that are compared: beanstalkd, and this one with one slot and with four."""
 
-from __future__ import annotations
-
 import os
 import signal
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, final
+from pathlib import Path
+from typing import final
 
 import trio
 
+from actors import System
 from actors.testing import eventually, open_test_system
 from actors.tubes import GetAddresses, TubeClient
 from tests.actors.tubes._oracle import Beanstalkd
-from tests.actors.tubes.server._servers import serving
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-    from pathlib import Path
-
-    from actors import System
-    from tests.actors.tubes.server._servers import Served
+from tests.actors.tubes.server._servers import Served, serving
 
 KINDS = ("beanstalkd", "slots1", "slots4")
 

@@ -1,17 +1,11 @@
 """Fixtures that run each test against beanstalkd and against this server with one and four slots."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator
 
 import pytest
 
 from ._servers import KINDS, running
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from ._servers import Server
+lazy from ._servers import Server
 
 
 @pytest.fixture(params=KINDS)

@@ -1,8 +1,6 @@
 """Differential tests of replies and statistics against beanstalkd, with one and four slots."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 import pytest
 import trio
@@ -13,16 +11,10 @@ from tests._scale import scaled
 from tests.actors.tubes._oracle import Beanstalkd
 
 from ._compare import MOST_TRIES, TooSlow, converse
-from ._conversations import listen_to_all
+from ._conversations import Step, listen_to_all
 from ._examples import examples
 from ._scripts import meetings, streams
 from ._servers import listening
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from ._conversations import Step
-
 
 pytestmark = pytest.mark.usefixtures("beanstalkd_program")
 

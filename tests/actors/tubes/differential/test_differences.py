@@ -1,8 +1,6 @@
 """Each documented difference from beanstalkd occurs as described."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
@@ -13,12 +11,7 @@ from tests.actors.tubes._oracle import split_replies
 
 from ._conversations import say_all
 from ._differences import LINES, REPLIES, Line, differs
-from ._servers import running
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from ._servers import Server
+from ._servers import Server, running
 
 
 @pytest.mark.parametrize("line", LINES, ids=[line.said[:24].decode() for line in LINES])

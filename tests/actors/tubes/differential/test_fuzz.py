@@ -1,9 +1,5 @@
 """Fuzzing: invalid input on one connection does not affect the others."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 from hypothesis import given, strategies as st
@@ -11,13 +7,11 @@ from hypothesis import given, strategies as st
 from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeTimedOut
 from tests._scale import scaled
+from tests.actors.tubes.server._servers import Served
 
 from ._examples import examples
 from ._scripts import streams
 from ._servers import Server, listening
-
-if TYPE_CHECKING:
-    from tests.actors.tubes.server._servers import Served
 
 # The worst case: commands for shared jobs and tubes, half of them truncated or malformed.
 _words = st.sampled_from(

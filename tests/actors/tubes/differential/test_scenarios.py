@@ -3,18 +3,14 @@
 Each lists commands and expected replies. `2>` marks the second client. A blocked command has no reply.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
 from actors.testing import eventually
 from actors.tubes import TubeClient, TubeDisconnected
 
-if TYPE_CHECKING:
-    from ._servers import Server
+from ._servers import Server
 
 LONG = "x" * 200
 

@@ -1,29 +1,21 @@
 """Timeouts, startup and restart, compared with beanstalkd."""
 
-from __future__ import annotations
-
 import socket
+from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 from trio.testing import MockClock
 
+from actors import System
 from actors.testing import eventually, simulated
 from actors.tubes import TubeClient, TubeDeadlineSoon, TubeDraining, TubeJobTooBig, TubeNotFound, TubeTimedOut
 from tests.actors.tubes.server._servers import serving
 
-from ._servers import running
+from ._servers import Server, running
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from actors import System
-
-    from ._servers import Server
-
-    Connect = Callable[[], Awaitable[TubeClient]]
+Connect = Callable[[], Awaitable[TubeClient]]
 
 pytestmark = pytest.mark.system
 

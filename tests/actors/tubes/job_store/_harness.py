@@ -1,20 +1,14 @@
 """A harness for job store tests, with an in-memory journal."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import attrs
 
 from actors.tubes._job_store._executor import CommandExecutor
+from actors.tubes._job_store._job import Job
 from actors.tubes._job_store._saved_job import SavedJob, in_order, save
 from actors.tubes._job_store._store import TubeStore
 from actors.tubes._job_store._tube import ClientState
 from tests.actors.tubes._invariants import check
 from transport._beanstalk import CommandParser
-
-if TYPE_CHECKING:
-    from actors.tubes._job_store._job import Job
 
 
 class FakeIdSequences:

@@ -1,8 +1,6 @@
 """A minimal server around one store, without blocking reserves."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import trio
 import trio.testing
@@ -21,9 +19,6 @@ from transport._beanstalk import (
 )
 
 from ._harness import StoreHarness
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 class MinimalServer:

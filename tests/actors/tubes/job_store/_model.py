@@ -4,15 +4,11 @@ It is slow, but short enough to check against the protocol specification. It pre
 and the notifications to waiting clients.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from math import inf
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 import attrs
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 Name = str
 """A client name."""

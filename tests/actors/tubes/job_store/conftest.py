@@ -1,7 +1,5 @@
 """A job store with connected clients."""
 
-from __future__ import annotations
-
 import pytest
 
 from ._harness import StoreHarness

@@ -1,7 +1,5 @@
 """Differential tests of the parser, executor and store against beanstalkd."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from hypothesis import given, settings

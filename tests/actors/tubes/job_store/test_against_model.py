@@ -1,10 +1,8 @@
 """Stateful property tests of the store and executor against the reference model."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from inspect import signature
 from random import Random
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import settings, strategies as st
@@ -15,9 +13,6 @@ from tests._scale import scaled
 
 from ._harness import MemoryJournal, StoreHarness
 from ._model import Model
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 GUESTS = ("ann", "bob", "cyd", "dan")
 MOMENT = 2.0**-12

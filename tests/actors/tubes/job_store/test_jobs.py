@@ -1,7 +1,5 @@
 """Job ordering, states, reservations and timeouts."""
 
-from __future__ import annotations
-
 from ._harness import MemoryJournal, StoreHarness
 
 INSERTED = [b"INSERTED %d\r\n" % number for number in range(20)]

@@ -1,7 +1,5 @@
 """When many overdue timers fire together, the assignment to waiters is unspecified, but no job is lost."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

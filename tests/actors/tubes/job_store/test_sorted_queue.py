@@ -1,7 +1,5 @@
 """`SortedQueue` against a sorted list."""
 
-from __future__ import annotations
-
 from bisect import insort
 from random import Random
 

@@ -1,8 +1,7 @@
 """`TubeClient` against beanstalkd and over in-memory streams."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
+from pathlib import Path
 
 import pytest
 import trio
@@ -23,10 +22,6 @@ from actors.tubes import (
 from tests.actors.tubes._oracle import Beanstalkd, beanstalkd
 
 from ._minimal_server import MinimalServer
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-    from pathlib import Path
 
 __all__ = ["beanstalkd"]
 

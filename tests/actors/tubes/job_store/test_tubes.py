@@ -1,8 +1,6 @@
 """Tube creation, removal, pauses and statistics."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import pytest
 
@@ -10,9 +8,6 @@ from actors.tubes._job_store._job_queues import RUN, SHARDS
 
 from ._harness import StoreHarness
 from .test_jobs import figure, put, reserved
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 NOT_FOUND = b"NOT_FOUND\r\n"
 

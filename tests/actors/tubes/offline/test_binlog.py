@@ -1,11 +1,9 @@
 """Reading beanstalkd binlogs, including jobs that beanstalkd itself would lose."""
 
-from __future__ import annotations
-
 import struct
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from hypothesis import given, strategies as st
@@ -13,13 +11,10 @@ from hypothesis import given, strategies as st
 from actors.testing import PowerCut
 from actors.tubes import TubeClient
 from actors.tubes._errors import TubesError
-from actors.tubes._job_store._saved_job import in_order
+from actors.tubes._job_store._saved_job import SavedJob, in_order
 from actors.tubes._offline._binlog import read_beanstalkd
 from lifecycle import LocalFiles
 from tests.actors.tubes._oracle import Beanstalkd
-
-if TYPE_CHECKING:
-    from actors.tubes._job_store._saved_job import SavedJob
 
 FILES = LocalFiles()
 

@@ -1,7 +1,5 @@
 """The `tenure tubes show`, `check`, `export` and `import` commands."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

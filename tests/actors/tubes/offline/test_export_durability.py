@@ -1,7 +1,5 @@
 """An export survives a power loss, because the operator may delete the data directory next."""
 
-from __future__ import annotations
-
 from actors.cli import main
 from actors.tubes._datadir._directory import open_directory
 from lifecycle import LocalFiles

@@ -1,7 +1,5 @@
 """Salvage, export and import of corrupt logs. Inspection never modifies the source."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from io import BufferedReader, BytesIO

@@ -1,10 +1,8 @@
 """Pipelined commands that need more log space than is preallocated."""
 
-from __future__ import annotations
-
 import errno
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
@@ -12,9 +10,6 @@ from actors.testing import FailingFiles, eventually, open_test_system
 from actors.tubes import TubeDisconnected
 from actors.tubes._datadir import _fence
 from tests.actors.tubes.server._servers import serving
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 FILE_SIZE = 65_536
 

@@ -1,13 +1,12 @@
 """Helpers that run `tenure tubes` in a subprocess."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, final
+from typing import Any, final
 
 import trio
 
@@ -15,9 +14,6 @@ from actors.testing import eventually
 from actors.tubes import TubeClient
 from tests._ports import free_port
 from tests._subprocess import TIMEOUT, Child, environment
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
 
 LONGEST = TIMEOUT
 """The timeout for a subprocess, in seconds."""

@@ -1,29 +1,23 @@
 """An in-process tube server for tests, with in-memory clients and access to the owners' state."""
 
-from __future__ import annotations
-
+import socket
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextlib import asynccontextmanager
 from math import inf
-from typing import TYPE_CHECKING, Any, final
+from pathlib import Path
+from typing import Any, final
 
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
-from actors.testing import InjectedCrash, eventually
+from actors import Ref, System
+from actors.testing import FaultPlan, InjectedCrash, eventually
 from actors.tubes import Connect, Drain, TubeClient, TubeServer, TubeSettings
 from actors.tubes._frontend._frontend import Frontend
+from actors.tubes._frontend._server_state import ServerState
 from actors.tubes._frontend._session_task import SessionTask
 from actors.tubes._owner._owner import Owner
 from tests.actors.tubes._invariants import check
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import AsyncIterator, Awaitable, Iterator
-    from pathlib import Path
-
-    from actors import Ref, System
-    from actors.testing import FaultPlan
-    from actors.tubes._frontend._server_state import ServerState
 
 
 @final

@@ -3,8 +3,6 @@
 It is controlled through files, so that it also works in a server's processes, which load it as `sitecustomize`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

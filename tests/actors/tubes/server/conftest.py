@@ -1,21 +1,14 @@
 """Fixtures that run each server test with one and four slots."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator
 
 import pytest
 
 from tests.leases.conftest import etcd_default
+lazy from actors import System
 
 from ._servers import serving
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from actors import System
-
-    from ._servers import Served
+lazy from ._servers import Served
 
 __all__ = ["etcd_default"]
 

@@ -1,11 +1,11 @@
 """Failover and fencing of a data directory on shared storage."""
 
-from __future__ import annotations
-
 import os
 import signal
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -14,19 +14,11 @@ from actors.testing import eventually, open_test_system
 from actors.tubes import TubeClient, TubeDisconnected, TubeJob, TubeSettings, TubeSettingsInvalid, claim_slots
 from actors.tubes._datadir._claim import _hold
 from actors.tubes._datadir._fence import Fence
-from leases import ClaimLost, MemoryStore, open_leases
+from leases import ClaimLost, MemoryClient, MemoryStore, open_leases
+from tests.leases._etcd import EtcdServer
 
 from ._programs import LONGEST, children_of, running
-from ._servers import outcome, serving
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-    from pathlib import Path
-
-    from leases import MemoryClient
-    from tests.leases._etcd import EtcdServer
-
-    from ._servers import Served
+from ._servers import Served, outcome, serving
 
 
 @asynccontextmanager

@@ -1,7 +1,5 @@
 """No argument of `TubeClient` changes how a server parses the stream, and replies keep their meaning."""
 
-from __future__ import annotations
-
 import inspect
 import pickle
 import sys

@@ -1,26 +1,19 @@
 """Disconnects, stalls, slow readers and the connection limit do not affect other clients."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import simulated
 from actors.tubes import Connect, GetAddresses, TubeClient, TubeDisconnected, TubeJob, TubeJobTooBig, TubeNotFound
 from tests._scale import scaled
 
-from ._servers import outcome, serving, waiting
-
-if TYPE_CHECKING:
-    from actors import System
-
-    from ._servers import Served
+from ._servers import Served, outcome, serving, waiting
 
 
 async def watching(served: Served, tubes: list[str]) -> tuple[TubeClient, trio.StapledStream]:

@@ -1,29 +1,21 @@
 """Client-visible behavior when owners, frontends or sessions crash or are slow."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import lockstep_stream_pair, memory_stream_pair, wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import FaultPlan, eventually, simulated
-from actors.tubes import TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
+from actors.tubes import TubeClient, TubeDisconnected, TubeJob, TubeNotFound, TubeTimedOut
 from actors.tubes._owner._messages import AddWaiter, ClaimJob, Execute, FindBest, RemoveWaiter, StopUsing
 from tests._scale import scaled
 from transport._beanstalk import Put, Use, Watch
 
-from ._servers import CrashingConnect, FakeSession, outcome, serving, waiting
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from actors import System
-    from actors.tubes import TubeClient
-
-    from ._servers import Served
+from ._servers import CrashingConnect, FakeSession, Served, outcome, serving, waiting
 
 
 class InjectedCrash(Exception):

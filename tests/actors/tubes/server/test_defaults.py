@@ -1,7 +1,5 @@
 """By default, a tube server keeps the jobs that it confirms, and accepts only local clients."""
 
-from __future__ import annotations
-
 import os
 from signal import SIGKILL
 

@@ -1,7 +1,5 @@
 """A process that runs nothing but tubes writes small groups in its event loop. No other process does."""
 
-from __future__ import annotations
-
 from signal import SIGKILL, SIGTERM
 
 import attrs

@@ -1,23 +1,14 @@
 """In drain mode, the server refuses new jobs and still delivers existing ones."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 
+from actors import System
 from actors.testing import FaultPlan, simulated
-from actors.tubes import TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
+from actors.tubes import TubeClient, TubeDisconnected, TubeDraining, TubeJob, TubeJobTooBig
 from tests._scale import scaled
 
-from ._servers import CrashingConnect, outcome, serving, waiting
-
-if TYPE_CHECKING:
-    from actors import System
-    from actors.tubes import TubeClient
-
-    from ._servers import Served
+from ._servers import CrashingConnect, Served, outcome, serving, waiting
 
 
 @pytest.mark.row("tubes:H12")

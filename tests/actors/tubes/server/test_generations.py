@@ -1,7 +1,5 @@
 """An owner executes no request that was meant for its predecessor."""
 
-from __future__ import annotations
-
 from actors.tubes._owner._messages import Execute
 from transport._beanstalk import Put, Use
 

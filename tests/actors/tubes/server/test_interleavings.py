@@ -1,23 +1,18 @@
 """Reserves across owners under many task schedules: no job is duplicated, lost or withheld from a waiter."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import explored
-from actors.tubes import TubeJob
+from actors.tubes import TubeClient, TubeJob
 from tests._scale import scaled
 
 from ._servers import serving, waiting
 from .test_races import producer_of, worker_of
-
-if TYPE_CHECKING:
-    from actors import System
-    from actors.tubes import TubeClient
 
 
 @explored(schedules=scaled(6, 30))

@@ -1,7 +1,5 @@
 """IPC encoding, connections, proxies and shared memory of the multiprocess server."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

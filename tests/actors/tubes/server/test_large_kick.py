@@ -1,7 +1,5 @@
 """A kick of many jobs runs in steps between the commands of other clients."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

@@ -1,7 +1,5 @@
 """Limits on memory, reserves and file descriptors, and running without Linux-only calls."""
 
-from __future__ import annotations
-
 import errno
 import gc
 import select

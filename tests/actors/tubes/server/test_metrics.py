@@ -1,23 +1,16 @@
 """`TubeMetrics` against running and unavailable servers."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 import trio
 from prometheus_client import generate_latest
 
-from actors import ActorError
+from actors import ActorError, Ref, System
 from actors.testing import eventually
 from actors.tubes import GetAddresses, TubeClient, TubeMetrics, TubeServer, TubeSettings, TubeSettingsInvalid, _metrics
 from lifecycle._metrics._label_limit import REST
 from tests._prometheus import Numbers, numbers_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors import Ref, System
 
 
 def parsed(metrics: TubeMetrics) -> Numbers:

@@ -1,14 +1,13 @@
 """`tenure tubes --processes`, including recovery from killed owner and frontend processes."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal
 import socket
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import attrs
 import pytest
@@ -20,13 +19,8 @@ from actors.tubes._datadir._directory import inspect_directory, lock_slot
 from actors.tubes._multiprocess._ipc_connection import IpcConnection
 from lifecycle import LocalFiles
 
-from ._programs import LONGEST, children_of, running
+from ._programs import LONGEST, Program, children_of, running
 from ._servers import outcome
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from ._programs import Program
 
 SLOTS = 2
 

@@ -1,12 +1,11 @@
 """With a data directory, acknowledged changes survive owner, server and process restarts."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import threading
+from pathlib import Path
 from signal import SIGKILL
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 import trio
@@ -14,19 +13,12 @@ from trio.testing import wait_all_tasks_blocked
 
 from actors import StartFailed
 from actors.testing import eventually, open_test_system
-from actors.tubes import TubeDisconnected, TubeJob, TubeNotFound, TubesError
+from actors.tubes import TubeClient, TubeDisconnected, TubeJob, TubeNotFound, TubesError
 from tests._scale import scaled
 
 from ._programs import running
-from ._servers import outcome, serving, waiting
+from ._servers import Served, outcome, serving, waiting
 from .test_crashes import crash_owner, home_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from actors.tubes import TubeClient
-
-    from ._servers import Served
 
 # Blocking calls run in threads, so these tests need the real clock.
 

@@ -1,10 +1,8 @@
 """Startup, options, signals and shutdown of `tenure tubes`."""
 
-from __future__ import annotations
-
 import socket
+from pathlib import Path
 from signal import SIGINT, SIGTERM, SIGUSR1
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -26,9 +24,6 @@ from tests._scale import scaled
 
 from ._programs import running
 from ._servers import outcome, waiting
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.system
 

@@ -1,26 +1,18 @@
 """Races between clients: no job is lost, duplicated or withheld from a waiter."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import FaultPlan, simulated
-from actors.tubes import TubeJob, TubeTimedOut
+from actors.tubes import TubeClient, TubeJob, TubeTimedOut
 from tests._scale import scaled
 
-from ._servers import outcome, serving, waiting
-
-if TYPE_CHECKING:
-    from actors import System
-    from actors.tubes import TubeClient
-
-    from ._servers import Served
+from ._servers import Served, outcome, serving, waiting
 
 SLOW = {"delay": 0.5, "longest": 0.01}
 """Owners that take up to 10 ms for half of the messages."""

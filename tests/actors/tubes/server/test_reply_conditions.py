@@ -1,7 +1,5 @@
 """A reply leaves only after its own fsync, and only while the server holds its claim."""
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

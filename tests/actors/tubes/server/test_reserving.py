@@ -1,9 +1,6 @@
 """Reserve order and timing, which must not depend on the slot count."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 import trio
@@ -12,11 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 from actors.tubes import TubeDeadlineSoon, TubeJob, TubeNotFound, TubeTimedOut
 from actors.tubes._frontend._connection import StreamConnection
 
-from ._servers import outcome, waiting
-
-if TYPE_CHECKING:
-    from ._servers import Served
-
+from ._servers import Served, outcome, waiting
 
 # -- order
 

@@ -1,7 +1,5 @@
 """A server restarts with the right jobs after a clock step, and on a log file that was truncated."""
 
-from __future__ import annotations
-
 import time
 from contextlib import asynccontextmanager
 

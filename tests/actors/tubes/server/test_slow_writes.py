@@ -1,7 +1,5 @@
 """A direct write that blocks the event loop neither costs clients their jobs or connections, nor stops the timers."""
 
-from __future__ import annotations
-
 import os
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Clients that share the dispatcher over real sockets: batching, backpressure, isolation and shutdown."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

@@ -3,8 +3,6 @@
 The test suites of beanstalkd client libraries start the server and connect after only 0.1 s.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The time to run starts when the worker gets the job, however long the server took to deliver it."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 

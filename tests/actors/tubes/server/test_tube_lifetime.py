@@ -1,25 +1,15 @@
 """Tube lifetime, user and watcher counts, listings and statistics."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
+from actors import System
 from actors.testing import simulated
-from actors.tubes import TubeNotFound, TubeNotIgnored
+from actors.tubes import TubeClient, TubeNotFound, TubeNotIgnored
 from tests._scale import scaled
 
-from ._servers import outcome, serving, waiting
-
-if TYPE_CHECKING:
-    from actors import System
-    from actors.tubes import TubeClient
-
-    from ._servers import Served
-
+from ._servers import Served, outcome, serving, waiting
 
 # -- tube lifetime
 

@@ -1,7 +1,5 @@
 """`TubeWorker`, on the virtual clock and against a real beanstalkd."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import memory_stream_pair

@@ -1,7 +1,5 @@
 """A `TubeWorker` whose server is an actor of the same system, at a shutdown."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 from trio.testing import memory_stream_pair

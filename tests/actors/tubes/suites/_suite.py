@@ -1,7 +1,5 @@
 """Helpers that run third-party client test suites, which expect beanstalkd's default port."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import socket
@@ -9,14 +7,11 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Generator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from tests._missing import skip_or_fail
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
 
 PORT = 11300
 

@@ -1,7 +1,5 @@
 """A harness for log tests, which tracks what recovery must find after each change."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path

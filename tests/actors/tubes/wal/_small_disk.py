@@ -1,7 +1,5 @@
 """A simulated disk of limited size."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A subprocess that writes jobs to a log and prints each committed change until it is killed."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

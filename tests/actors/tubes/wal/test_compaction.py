@@ -1,7 +1,5 @@
 """Compaction keeps the log's size proportional to its live jobs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

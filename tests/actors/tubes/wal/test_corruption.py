@@ -1,7 +1,5 @@
 """A corrupt log is refused unchanged, with its file and offset. A torn final write is discarded."""
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Committed changes survive a failure at any point of any file operation."""
 
-from __future__ import annotations
-
 import errno
 from itertools import count
 from typing import Literal

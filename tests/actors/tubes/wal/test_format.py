@@ -1,7 +1,5 @@
 """Log format 1 stays readable and is written byte for byte the same."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Short histories in which one particular fsync of the log decides what a power loss leaves."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 

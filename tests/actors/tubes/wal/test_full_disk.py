@@ -1,7 +1,5 @@
 """On a full disk, puts are refused, accepted jobs are kept, and deletes always succeed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

@@ -1,7 +1,5 @@
 """Repeated SIGKILL of a writing process on a real file system."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

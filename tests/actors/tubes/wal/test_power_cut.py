@@ -1,7 +1,5 @@
 """Power loss at every point under each fsync policy, plus injected bugs that these checks must detect."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

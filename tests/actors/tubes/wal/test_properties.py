@@ -1,7 +1,5 @@
 """Property test: the replayed log matches the store after any changes and restarts."""
 
-from __future__ import annotations
-
 import pytest
 import trio
 import trio.testing

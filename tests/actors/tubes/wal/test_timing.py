@@ -1,7 +1,5 @@
 """Delays across downtime, and completion of the log's blocking calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

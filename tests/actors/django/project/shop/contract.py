@@ -1,7 +1,5 @@
 """Django's requirements for a task backend, and `app.testing` in its `TestCase`. `manage.py test` runs this."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from importlib import import_module

@@ -1,7 +1,5 @@
 """`SHOP_SETTINGS` has further settings as JSON, including `DATABASES`."""
 
-from __future__ import annotations
-
 import json
 import os
 
