@@ -12,7 +12,7 @@ from typing import Any, Final
 from trio.lowlevel import enable_ki_protection
 lazy from trio.lowlevel import Task
 
-from actors._mailbox._settings import Mailbox
+from actors._model.mailbox._settings import Mailbox
 from actors._model.telemetry._tracing import clear_trace_context
 
 from ._body import ClassBody, check_no_handler_is_replaced

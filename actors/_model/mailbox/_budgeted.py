@@ -14,7 +14,6 @@ from actors._errors import MailboxFull
 from lifecycle import BudgetClosed, BudgetExhausted, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
-lazy from actors._mailbox._settings import Mailbox, NamedPolicy
 lazy from actors._model.core._cell import Cell
 lazy from lifecycle import Budget, BudgetRefusal
 
@@ -25,6 +24,7 @@ from ._traced import TracingMixin
 lazy from ._blocked_sends import BlockedSend
 lazy from ._envelopes import MessageEnvelope
 lazy from ._overflow import ArrivalTimes, CoalescingKeys
+lazy from ._settings import Mailbox, NamedPolicy
 
 
 class BudgetedMessageQueue(MessageQueue):

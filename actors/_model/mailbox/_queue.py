@@ -43,12 +43,10 @@ import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
 
 from actors._errors import MailboxFull, WrongThread
-from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
 from actors._model.core._deadlock import must_await
 from actors._model.core._namespace import children_of
 from actors._model.core._open_scopes import is_cancelled
 from actors._model.stopping._origin import origin_of
-lazy from actors._mailbox._settings import Mailbox, NamedPolicy
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._loop import TimeSlice
 lazy from actors._model.core._message import ControlTypes, DeadReason
@@ -59,7 +57,9 @@ from ._envelopes import DORMANT, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_a
 from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
+from ._settings import CoalescePolicy, DropStalePolicy
 lazy from ._envelopes import MessageEnvelope
+lazy from ._settings import Mailbox, NamedPolicy
 lazy from ._wakeups import BulkSenders, DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}

@@ -1,1 +1,0 @@
-"""`Backoff`. It is apart from `_model/supervision`, because pickles of this public value name its module."""
