@@ -1,14 +1,14 @@
 """Explain import errors that are caused by another module with the name of a Tenure package.
 
-The check runs after an import fails, or when a part that needs all packages is imported. A program can have its own
-`transport.py` if it never needs Tenure's.
+Exports are lazy, so nothing can catch their import errors. Instead, each part checks the packages that it cannot work
+without when it is imported. A program can have its own `transport.py` if it never needs Tenure's.
 """
 
 import os
 import sys
 from collections.abc import Generator
 from contextlib import contextmanager
-lazy from importlib.machinery import PathFinder
+from importlib.machinery import PathFinder
 
 PACKAGES = ("actors", "leases", "lifecycle", "transport")
 
@@ -28,17 +28,17 @@ def explain_shadowing() -> Generator[None]:
         raise
 
 
-def require_all_packages() -> None:
-    """Raise `PackageShadowed` if importing one of Tenure's packages would find another module."""
-    if message := describe_shadowing(trust_imported=True):
+def require_packages(*names: str) -> None:
+    """Raise `PackageShadowed` if importing one of these packages would find another module than Tenure's."""
+    if message := describe_shadowing(names, trust_imported=True):
         raise PackageShadowed(message)
 
 
-def describe_shadowing(*, trust_imported: bool = False) -> str:
+def describe_shadowing(names: tuple[str, ...] = PACKAGES, *, trust_imported: bool = False) -> str:
     """Name the modules that shadow a Tenure package. Returns "" if there are none."""
     root = os.path.dirname(os.path.dirname(__file__))
     messages: list[str] = []
-    for name in PACKAGES:
+    for name in names:
         # Check both: `sys.path` may have changed since the import, and a failed import leaves no module.
         imported = getattr(sys.modules.get(name), "__spec__", None)
         for spec in (imported, None if imported and trust_imported else PathFinder.find_spec(name)):

@@ -5,16 +5,11 @@ such as `Ref.tell` work unchanged. Coroutines go through `call`, and async conte
 here also works when the caller is already on Trio, so one application can run on either kind of server.
 """
 
-from typing import TYPE_CHECKING
+lazy from ._admin import AdminApp
+lazy from ._ask import ask
+lazy from ._enter import enter
+lazy from ._system import lifespan, open_system
+lazy from ._to_asyncio import call_asyncio
+lazy from ._to_trio import call
 
-if TYPE_CHECKING:
-    from ._admin import AdminApp as AdminApp
-    from ._ask import ask as ask
-    from ._enter import enter as enter
-    from ._system import lifespan as lifespan, open_system as open_system
-    from ._to_asyncio import call_asyncio as call_asyncio
-    from ._to_trio import call as call
-else:
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+__all__ = ["AdminApp", "ask", "call", "call_asyncio", "enter", "lifespan", "open_system"]

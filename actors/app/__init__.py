@@ -4,25 +4,21 @@ Start with `App`. `_running` composes its tree from the parts in `actors._jobs`.
 subscribers and other processes, and `_tester` runs the jobs in a test.
 """
 
-from typing import TYPE_CHECKING
+import _tenure.shadowing
+lazy from actors._jobs._current import JobAttempt, current_job
+lazy from actors._jobs._info import AttemptInfo, JobFailed, JobInfo, JobState
+lazy from actors._jobs._queues import EnqueueFailed
+lazy from actors._jobs._retry import Retry
 
-if TYPE_CHECKING:
-    from actors._jobs._current import JobAttempt as JobAttempt, current_job as current_job
-    from actors._jobs._info import (
-        AttemptInfo as AttemptInfo,
-        JobFailed as JobFailed,
-        JobInfo as JobInfo,
-        JobState as JobState,
-    )
-    from actors._jobs._queues import EnqueueFailed as EnqueueFailed
-    from actors._jobs._retry import Retry as Retry
+lazy from ._app import App
+lazy from ._entities._job_ended import JobEnded
+lazy from ._entities._topic import AppTopic
+lazy from ._job import Job, JobCall
+lazy from ._tester import JobTester
 
-    from ._app import App as App
-    from ._entities._job_ended import JobEnded as JobEnded
-    from ._entities._topic import AppTopic as AppTopic
-    from ._job import Job as Job, JobCall as JobCall
-    from ._tester import JobTester as JobTester
-else:
-    from lifecycle._util._lazy import export_lazily
+__all__ = [
+    "App", "AppTopic", "AttemptInfo", "EnqueueFailed", "Job", "JobAttempt", "JobCall", "JobEnded", "JobFailed",
+    "JobInfo", "JobState", "JobTester", "Retry", "current_job",
+]  # fmt: skip
 
-    export_lazily()
+_tenure.shadowing.require_packages("leases", "transport")

@@ -4,15 +4,10 @@ Add `"actors.django"` to `INSTALLED_APPS`. `_framework` then gives apps Django's
 registers a job for each queue in `TASKS`, and `_tasks` is what such a job runs.
 """
 
-from typing import TYPE_CHECKING
+import _tenure.shadowing
 
-if TYPE_CHECKING:
-    from ._backend import TaskBackend as TaskBackend
-else:
-    from _tenure.shadowing import require_all_packages
+lazy from ._backend import TaskBackend
 
-    require_all_packages()  # Django imports the private modules itself, so no lazy export could explain their errors.
+__all__ = ["TaskBackend"]
 
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+_tenure.shadowing.require_packages("leases", "transport")

@@ -5,18 +5,20 @@ partitions to processes and forwards requests, `_runtime` runs and commits the t
 `_stores` holds the data and the owners. Safety depends only on the store's epoch check, and never on a clock.
 """
 
-from typing import TYPE_CHECKING
+import _tenure.shadowing
 
-if TYPE_CHECKING:
-    from ._entities import Entities as Entities, EntityRef as EntityRef
-    from ._entity import Entity as Entity
-    from ._errors import InvalidState as InvalidState
-    from ._metrics import EntityMetrics as EntityMetrics
-    from ._open import open_entities as open_entities
-    from ._settings import EntitySettings as EntitySettings
-    from ._snapshot import EntitiesSnapshot as EntitiesSnapshot
-    from ._stores._memory import MemoryEntityStore as MemoryEntityStore
-else:
-    from lifecycle._util._lazy import export_lazily
+lazy from ._entities import Entities, EntityRef
+lazy from ._entity import Entity
+lazy from ._errors import InvalidState
+lazy from ._metrics import EntityMetrics
+lazy from ._open import open_entities
+lazy from ._settings import EntitySettings
+lazy from ._snapshot import EntitiesSnapshot
+lazy from ._stores._memory import MemoryEntityStore
 
-    export_lazily()
+__all__ = [
+    "Entities", "EntitiesSnapshot", "Entity", "EntityMetrics", "EntityRef", "EntitySettings", "InvalidState",
+    "MemoryEntityStore", "open_entities",
+]  # fmt: skip
+
+_tenure.shadowing.require_packages("leases", "transport")

@@ -8,13 +8,8 @@ that leaves during a request is detected by `_read_ahead`, and `_orphans` limits
 modules early. `_one_way` and `_websocket` extend these parts.
 """
 
-from typing import TYPE_CHECKING
+lazy from ._connection import Connection
+lazy from ._listen import Server, listen
+lazy from ._websocket._connection import WebSocketConnection
 
-if TYPE_CHECKING:
-    from ._connection import Connection as Connection
-    from ._listen import Server as Server, listen as listen
-    from ._websocket._connection import WebSocketConnection as WebSocketConnection
-else:
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+__all__ = ["Connection", "Server", "WebSocketConnection", "listen"]

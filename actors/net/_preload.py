@@ -13,7 +13,6 @@ PACKAGES: Final = ("actors", "lifecycle")
 """Packages with lazy exports."""
 
 MODULES: Final = (
-    "_tenure.packages",
     "actors._model.core._idle._wait",
     "actors._model.core._trace_hooks",
     "actors._model.mailbox._budgeted",

@@ -8,14 +8,13 @@ the actors' counters, both in short time slices. `_polling` sends each browser t
 escapes and redacts all of it. The front end in `files` has no build step.
 """
 
-from typing import TYPE_CHECKING
+import _tenure.shadowing
 
-if TYPE_CHECKING:
-    from ._live_page import GetAddress as GetAddress, LivePage as LivePage
-    from ._panels import PageSources as PageSources
-    from ._settings import PageSettings as PageSettings
-    from ._temporary_token import TemporaryToken_ as TemporaryToken_
-else:
-    from lifecycle._util._lazy import export_lazily
+lazy from ._live_page import GetAddress, LivePage
+lazy from ._panels import PageSources
+lazy from ._settings import PageSettings
+lazy from ._temporary_token import TemporaryToken_
 
-    export_lazily()
+__all__ = ["GetAddress", "LivePage", "PageSettings", "PageSources", "TemporaryToken_"]
+
+_tenure.shadowing.require_packages("transport")

@@ -5,35 +5,25 @@ errors when they close. With pytest and pytest-trio, the fixtures `actor_system`
 `inline_dispatch` are also available.
 """
 
-from typing import TYPE_CHECKING
+lazy from ._errors import Deadlocked, InjectedCrash, PowerCutFailed, UncleanSystem, Unexpected
+lazy from ._eventually import eventually
+lazy from ._explore._explorer import explore, explored
+lazy from ._faults import Fault, FaultPlan
+lazy from ._files._crash_states import CutState
+lazy from ._files._failing_files import FailingFiles, FileCall, FileOperation
+lazy from ._files._power_cut import CutReport, CutRule, PowerCut
+lazy from ._open import open_test_system
+lazy from ._probe import Probe, open_probe
+lazy from ._scheduler import run_virtual
+lazy from ._simulated import simulated
+lazy from ._simulation._host import SimulatedHost
+lazy from ._simulation._run import run_simulation
+lazy from ._simulation._simulation import Simulation
+lazy from ._simulation._trace import SimulationFailed, SimulationTrace
 
-if TYPE_CHECKING:
-    from ._errors import (
-        Deadlocked as Deadlocked,
-        InjectedCrash as InjectedCrash,
-        PowerCutFailed as PowerCutFailed,
-        UncleanSystem as UncleanSystem,
-        Unexpected as Unexpected,
-    )
-    from ._eventually import eventually as eventually
-    from ._explore._explorer import explore as explore, explored as explored
-    from ._faults import Fault as Fault, FaultPlan as FaultPlan
-    from ._files._crash_states import CutState as CutState
-    from ._files._failing_files import (
-        FailingFiles as FailingFiles,
-        FileCall as FileCall,
-        FileOperation as FileOperation,
-    )
-    from ._files._power_cut import CutReport as CutReport, CutRule as CutRule, PowerCut as PowerCut
-    from ._open import open_test_system as open_test_system
-    from ._probe import Probe as Probe, open_probe as open_probe
-    from ._scheduler import run_virtual as run_virtual
-    from ._simulated import simulated as simulated
-    from ._simulation._host import SimulatedHost as SimulatedHost
-    from ._simulation._run import run_simulation as run_simulation
-    from ._simulation._simulation import Simulation as Simulation
-    from ._simulation._trace import SimulationFailed as SimulationFailed, SimulationTrace as SimulationTrace
-else:
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+__all__ = [
+    "CutReport", "CutRule", "CutState", "Deadlocked", "FailingFiles", "Fault", "FaultPlan", "FileCall", "FileOperation",
+    "InjectedCrash", "PowerCut", "PowerCutFailed", "Probe", "SimulatedHost", "Simulation", "SimulationFailed",
+    "SimulationTrace", "UncleanSystem", "Unexpected", "eventually", "explore", "explored", "open_probe",
+    "open_test_system", "run_simulation", "run_virtual", "simulated",
+]  # fmt: skip

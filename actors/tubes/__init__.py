@@ -8,37 +8,42 @@ job store (`_job_store`) and, with a data directory (`_datadir`), a write-ahead 
 (`_frontend`) serves all connections: it parses commands and sends them to the owners in batches.
 """
 
-TYPE_CHECKING = False  # importing typing would delay `tenure tubes`
-if TYPE_CHECKING:
-    from ._client import (
-        TubeClient as TubeClient,
-        TubeDeadlineSoon as TubeDeadlineSoon,
-        TubeDisconnected as TubeDisconnected,
-        TubeDraining as TubeDraining,
-        TubeJob as TubeJob,
-        TubeJobTooBig as TubeJobTooBig,
-        TubeNotFound as TubeNotFound,
-        TubeNotIgnored as TubeNotIgnored,
-        TubeRefused as TubeRefused,
-        TubeTimedOut as TubeTimedOut,
-    )
-    from ._datadir._claim import claim_slots as claim_slots
-    from ._errors import (
-        DirectoryFailed as DirectoryFailed,
-        DirectoryOfBeanstalkd as DirectoryOfBeanstalkd,
-        DirectoryRefused as DirectoryRefused,
-        LogDamaged as LogDamaged,
-        LogFailed as LogFailed,
-        TubesError as TubesError,
-        TubeSettingsInvalid as TubeSettingsInvalid,
-    )
-    from ._frontend._frontend import Connect as Connect
-    from ._metrics import TubeMetrics as TubeMetrics
-    from ._program._dispatch import run_command_ as run_command_
-    from ._server import Drain as Drain, GetAddresses as GetAddresses, TubeServer as TubeServer
-    from ._settings import TubeSettings as TubeSettings
-    from ._worker import TubeWorker as TubeWorker
-else:
-    from lifecycle._util._lazy import export_lazily
+import _tenure.shadowing
 
-    export_lazily()
+lazy from ._client import (
+    TubeClient,
+    TubeDeadlineSoon,
+    TubeDisconnected,
+    TubeDraining,
+    TubeJob,
+    TubeJobTooBig,
+    TubeNotFound,
+    TubeNotIgnored,
+    TubeRefused,
+    TubeTimedOut,
+)
+lazy from ._datadir._claim import claim_slots
+lazy from ._errors import (
+    DirectoryFailed,
+    DirectoryOfBeanstalkd,
+    DirectoryRefused,
+    LogDamaged,
+    LogFailed,
+    TubesError,
+    TubeSettingsInvalid,
+)
+lazy from ._frontend._frontend import Connect
+lazy from ._metrics import TubeMetrics
+lazy from ._program._dispatch import run_command_
+lazy from ._server import Drain, GetAddresses, TubeServer
+lazy from ._settings import TubeSettings
+lazy from ._worker import TubeWorker
+
+__all__ = [
+    "Connect", "DirectoryFailed", "DirectoryOfBeanstalkd", "DirectoryRefused", "Drain", "GetAddresses", "LogDamaged",
+    "LogFailed", "TubeClient", "TubeDeadlineSoon", "TubeDisconnected", "TubeDraining", "TubeJob", "TubeJobTooBig",
+    "TubeMetrics", "TubeNotFound", "TubeNotIgnored", "TubeRefused", "TubeServer", "TubeSettings", "TubeSettingsInvalid",
+    "TubeTimedOut", "TubeWorker", "TubesError", "claim_slots", "run_command_",
+]  # fmt: skip
+
+_tenure.shadowing.require_packages("transport")

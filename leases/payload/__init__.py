@@ -4,13 +4,8 @@ They keep bulk data out of the coordination store. `PayloadStore` is the interfa
 backend by URL. Puts, gets and deletes are idempotent, so they can be retried after any failure.
 """
 
-from typing import TYPE_CHECKING
+lazy from ._memory import MemoryPayloads
+lazy from ._redis._url import RedisUrl
+lazy from ._store import Parts
 
-if TYPE_CHECKING:
-    from ._memory import MemoryPayloads as MemoryPayloads
-    from ._redis._url import RedisUrl as RedisUrl
-    from ._store import Parts as Parts
-else:
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+__all__ = ["MemoryPayloads", "Parts", "RedisUrl"]

@@ -3,15 +3,13 @@
 The dashboard is a lower layer. It gets its `JobMonitor` from the running app, and loads nothing here without one.
 """
 
-from typing import TYPE_CHECKING
+lazy from ._browser import Changed, JobBrowser, NotChanged
+lazy from ._metrics import METRICS, JobMetrics
+lazy from ._selection import JobSelection
+lazy from ._status import JobMonitor, JobStatus, ScheduleStatus
+lazy from ._view import LISTED_BYTES, Call, JobView, Omitted
 
-if TYPE_CHECKING:
-    from ._browser import Changed as Changed, JobBrowser as JobBrowser, NotChanged as NotChanged
-    from ._metrics import METRICS as METRICS, JobMetrics as JobMetrics
-    from ._selection import JobSelection as JobSelection
-    from ._status import JobMonitor as JobMonitor, JobStatus as JobStatus, ScheduleStatus as ScheduleStatus
-    from ._view import LISTED_BYTES as LISTED_BYTES, Call as Call, JobView as JobView, Omitted as Omitted
-else:
-    from lifecycle._util._lazy import export_lazily
-
-    export_lazily()
+__all__ = [
+    "LISTED_BYTES", "METRICS", "Call", "Changed", "JobBrowser", "JobMetrics", "JobMonitor", "JobSelection", "JobStatus",
+    "JobView", "NotChanged", "Omitted", "ScheduleStatus",
+]  # fmt: skip

@@ -8,3 +8,7 @@ Rejected: Using trio-websocket instead of wsproto and h11, on which it is built.
 sends, so a hub's backlog overflows a healthy client's mailbox. It also drops unread messages when it closes, and limits
 a text by its characters instead of its bytes.
 """
+
+from _tenure.shadowing import require_packages
+
+require_packages("transport")
