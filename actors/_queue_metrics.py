@@ -5,9 +5,8 @@ from typing import Final, Protocol
 
 import attrs
 
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._metric import NAMES, Metric
-lazy from lifecycle._metrics._collector import Sample
 
 EVENTS: Final = ("put", "got", "done", "failed", "expired", "dead")
 """Message outcomes: the values of the `event` label, and fields of `ChannelCounters`."""

@@ -3,22 +3,19 @@
 An app on the job table uses this alone. A channel client adds its payload store, producers and consumers.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from random import Random
 from typing import Final
-lazy from random import Random
 
 import attrs
 import trio
 
-from leases import InstantStore, LeaseManager, WatchHub
+from leases import CoordinationStore, InstantStore, LeaseManager, WatchHub
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._environment import id_random, new_random, process_name
 from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._wall_clock import WallClock
-lazy from leases import CoordinationStore
 
 from ._model.core._current import current_cell
 from ._model.core._internals import core_of

@@ -11,19 +11,16 @@ from ._claims._claim import Claim, Mutex
 from ._claims._election import Election
 from ._ids._allocator import IdAllocator
 from ._keepalive._manager import LeaseManager
-from ._membership._members import members
-from ._membership._membership import join
+from ._membership._members import Members, members
+from ._membership._membership import Membership, join
 from ._open import open_store
-from ._store._values import NO_LEASE
+from ._store._values import NO_LEASE, StoreLimits
 from ._watch._hub import WatchHub
 lazy from ._ids._cache import BlockCache
 lazy from ._keepalive._handle import LeaseHandle
 lazy from ._keepalive._settings import KeepaliveSettings
 lazy from ._membership._member import MemberInfo
-lazy from ._membership._members import Members
-lazy from ._membership._membership import Membership
 lazy from ._store._protocol import CoordinationStore
-lazy from ._store._values import StoreLimits
 
 
 class Leases:

@@ -13,8 +13,8 @@ from importlib import import_module
 
 import hypothesis
 import pytest
+from _pytest.terminal import TerminalReporter
 from trio.testing import MockClock
-lazy from _pytest.terminal import TerminalReporter
 
 from actors.testing._scheduler import seeded_scheduler
 from tests._clocks import SLOW_RATE

@@ -11,12 +11,11 @@ import attrs
 import msgspec
 
 from actors._errors import ActorError
-from actors._jobs.table._control import STATES_WITH_WORKER, UNFINISHED_STATES, JobState as JobState
+from actors._jobs.table._control import STATES_WITH_WORKER, UNFINISHED_STATES, JobState as JobState, JobSummary
 from actors._model.core._current import current_cell
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._error_observers import NOT_THE_TEST, is_observed, report_job_read
 from transport.wire._values import MASK, shown_value
-lazy from actors._jobs.table._control import JobSummary
 lazy from actors._jobs.table._values import AttemptRecord
 
 lazy from .registry._definition import ArgumentCodec, JobDefinition

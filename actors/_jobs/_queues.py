@@ -3,27 +3,24 @@
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
+from random import Random
 from typing import Final, final
-lazy from random import Random
 
 import attrs
 import msgspec
 
 from actors._errors import ActorError, InvalidSetting
 from actors._jobs.table._commit_waits import COMMIT_WAIT, may_wait_for_commit
-from actors._jobs.table._values import NewJob
+from actors._jobs.table._values import Inserted, NewJob
 from actors._model.supervision._backoff import Backoff
-from leases import InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
+from leases import CoordinationStore, InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._redact import redact
 from lifecycle._util._struct import Struct
 lazy from actors._jobs.table._control import JobDetails
-lazy from actors._jobs.table._values import Inserted
 lazy from actors._store_context import StoreContext
-lazy from leases import CoordinationStore
 
-from .registry._definition import CRON_PREFIX
-lazy from .registry._definition import JobDefinition, Registry
+from .registry._definition import CRON_PREFIX, JobDefinition, Registry
 
 ENQUEUE_TIMEOUT: Final = 30.0
 ENQUEUE_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)

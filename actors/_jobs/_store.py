@@ -14,12 +14,11 @@ from actors._jobs.table._open import can_have_job_table
 from actors._model.core._internals import core_of
 from actors._model.core._open_system import open_system
 from actors._model.stopping._infrastructure import outlasting_actors
-from actors._store_context import running_context
+from actors._store_context import StoreContext, running_context
 from leases import open_store
 lazy from actors import System
-lazy from actors._store_context import StoreContext
 
-lazy from .etcd._engine import ChannelEngine
+lazy from .etcd._engine import ChannelEngine, open_engine
 
 
 class AppStore(NamedTuple):
@@ -39,8 +38,6 @@ async def open_app_store(url: str, app: str, system: System | None = None) -> As
         if can_have_job_table(store):
             yield AppStore(await stack.enter_async_context(running_context(store, host, app)), None)
         else:
-            from .etcd._engine import open_engine
-
             engine = await stack.enter_async_context(open_engine(store, host, app))
             yield AppStore(engine.stores, engine)
         if system is not None:

@@ -1,7 +1,7 @@
 """The classification of what a job's handler raises."""
 
 from math import inf
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 import trio
 
@@ -9,7 +9,7 @@ from actors._errors import DoNotRetry
 from lifecycle import leaves
 from lifecycle._util._exceptions import is_from_signal, with_ordinary_errors
 
-PauseOn: TypeAlias = type[Exception] | tuple[type[Exception], ...]
+type PauseOn = type[Exception] | tuple[type[Exception], ...]
 
 VALID_PAUSE_ON: Final = "a subclass of Exception other than DoNotRetry, or a tuple of them"
 

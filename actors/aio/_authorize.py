@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, MutableMapping
 from inspect import isawaitable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import unquote
 
 import trio
@@ -13,8 +13,8 @@ lazy from transport import HttpRequest
 
 from ._to_asyncio import run_on_asyncio
 
-Message: TypeAlias = MutableMapping[str, Any]
-Authorize: TypeAlias = Callable[[Message], bool | Awaitable[bool]]
+type Message = MutableMapping[str, Any]
+type Authorize = Callable[[Message], bool | Awaitable[bool]]
 
 TIMEOUT: Final = 5.0
 MAX_CALLS: Final = 48

@@ -4,11 +4,11 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
 from contextvars import copy_context
+from datetime import timedelta
 from functools import partial
 from threading import get_ident
 from typing import Final, Protocol, TypeVar, final
 lazy import asyncio
-lazy from datetime import timedelta
 
 import trio
 from trio.lowlevel import RunVar
@@ -81,8 +81,6 @@ class Bridge:
             awaited = future if self._borrower is None else self._borrower.start_wait(future)
             if trio.lowlevel.in_trio_task():
                 return await trio.to_thread.run_sync(_result_of, awaited, abandon_on_cancel=True)
-            import asyncio
-
             return await asyncio.wrap_future(awaited)
         finally:
             future.cancel()

@@ -11,6 +11,8 @@ import os
 import sys
 from collections.abc import Sequence
 
+lazy from ._program import run
+
 __all__ = ["main"]
 
 
@@ -20,8 +22,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     if reconfigure is not None:
         reconfigure(errors="backslashreplace")  # escape characters that the terminal cannot encode
     try:
-        from ._program import run
-
         status = run(sys.argv[1:] if argv is None else list(argv))
         sys.stdout.flush()
     except KeyboardInterrupt:  # no runtime is handling signals at this point

@@ -1,9 +1,10 @@
 """Dispatch to a command. `--help` and `--version` are answered without importing one."""
 
 import sys
+from collections.abc import Callable, Sequence
 from importlib import import_module
-lazy from collections.abc import Callable, Sequence
 lazy from difflib import get_close_matches
+lazy from importlib import metadata
 
 from actors._command_errors import command_line
 
@@ -55,11 +56,9 @@ def main_help() -> str:
 
 def version() -> str:
     """Return the text of `tenure --version`."""
-    from importlib.metadata import PackageNotFoundError, version
-
     try:
-        return f"tenure {version('tenure')}"
-    except PackageNotFoundError:
+        return f"tenure {metadata.version('tenure')}"
+    except metadata.PackageNotFoundError:
         return "tenure, not installed: run from its sources"
 
 

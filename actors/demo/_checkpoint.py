@@ -8,8 +8,8 @@ import json
 import os
 import stat
 import zlib
+from pathlib import Path
 from typing import Any, BinaryIO
-lazy from pathlib import Path
 
 import attrs
 

@@ -1,6 +1,6 @@
 """Demo errors. A `DemoError` aborts the run; a `FileError` fails one file, which is listed in the result."""
 
-lazy from pathlib import Path
+from pathlib import Path
 
 from lifecycle._util._error_classes import export_errors
 

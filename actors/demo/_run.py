@@ -88,6 +88,6 @@ def _load_previous(settings: Settings) -> Checkpoint:
 
 
 def run_full_(settings: Settings) -> tuple[FullResult, ShutdownReport]:
-    """Run `tenure demo --full`. It is imported here so that the word count starts without the other components."""
+    """Run `tenure demo --full`."""
     require_directory(settings.path)
     return run_service(settings)

@@ -16,11 +16,9 @@ from transport.wire._values import check_size
 lazy from actors.app import App
 
 from ._api import BaseTaskBackend, InvalidTask, exceptions, signals
-from ._project import JOB_PREFIX, bind
+from ._project import JOB_PREFIX, Binding, bind
 from ._stored_json import loaded_value, stored_call
-from ._tasks import as_json, find_task, new_result, result_of
-lazy from ._project import Binding
-lazy from ._tasks import Task, TaskResult
+from ._tasks import Task, TaskResult, as_json, find_task, new_result, result_of
 
 
 class TaskBackend(BaseTaskBackend):

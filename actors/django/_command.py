@@ -10,8 +10,7 @@ from django.core.management import BaseCommand, CommandError
 from actors import cli
 
 from ._discovery import discover
-from ._project import configured_apps, module_apps
-lazy from ._project import Binding
+from ._project import Binding, configured_apps, module_apps
 
 
 class AppCommand(BaseCommand):

@@ -1,11 +1,11 @@
-"""The configuration that Django loads for `"actors.django"` in `INSTALLED_APPS`."""
+"""The configuration that Django loads for `"actors.django"` in `INSTALLED_APPS`.
+
+Django reads every name of this module before it has loaded the applications. That would resolve a lazy import too
+early, so the imports are inside the methods.
+"""
 
 from django.apps import AppConfig
 from django.db.models.signals import post_migrate
-
-lazy from actors._jobs._framework import Framework
-
-lazy from ._framework import Django
 
 __all__: list[str] = []
 
@@ -18,6 +18,10 @@ class TenureConfig(AppConfig):
 
     def import_models(self) -> None:
         """Install the defaults before any application's `ready` can use an app."""
+        from actors._jobs._framework import Framework
+
+        from ._framework import Django
+
         super().import_models()
         Framework.current = Django()
 

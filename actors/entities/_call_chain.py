@@ -10,8 +10,7 @@ from actors._model.core._current import current_cell
 from actors._model.core._deadlock import must_await
 lazy from actors._model.core._cell import Cell
 
-from ._runtime._activation import EntityActor
-lazy from ._runtime._activation import Activation
+from ._runtime._activation import Activation, EntityActor
 
 
 def calling_turn() -> Activation | None:

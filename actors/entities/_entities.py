@@ -14,11 +14,10 @@ from actors._model.core._current import current_cell
 from actors._model.core._deadlock import TrackedWait
 from actors._model.core._methods._ref_errors import missing_attribute
 from actors._model.core._reply import check_timeout
-from actors._model.telemetry._tracing import TracedMessage
+from actors._model.telemetry._tracing import TracedMessage, Tracer
 from actors.node import DeliveryUnknown
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._message import Asked
-lazy from actors._model.telemetry._tracing import Tracer
 
 from ._call_chain import waiting_turn
 from ._errors import path_of
@@ -33,18 +32,16 @@ from ._partition_map import (
     partition_of,
     partitions_of,
 )
-from ._runtime._activation import EntityActor
+from ._runtime._activation import Activation, EntityActor
 from ._runtime._call import BYSTANDER_BLAME, Call
 from ._stores._memory import MemoryEntityClient
-from ._stores._protocol import IMMEDIATELY
+from ._stores._protocol import IMMEDIATELY, EntityId, StoredMessage
 lazy from ._entity import Entity
 lazy from ._entity_type import EntityType, MessageType
 lazy from ._hosts._protocol import StoredRequest
-lazy from ._runtime._activation import Activation
 lazy from ._runtime._context import EntityContext
 lazy from ._runtime._router import Router
 lazy from ._snapshot import EntitiesSnapshot
-lazy from ._stores._protocol import EntityId, StoredMessage
 lazy from ._stores._scan import KeyRange, Row
 
 M_contra = TypeVar("M_contra", contravariant=True)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import datetime, timedelta
-from types import MappingProxyType
 from typing import Any, ClassVar, Generic, TypeVar, overload
 
 from actors._errors import InvalidSetting
@@ -53,7 +52,7 @@ class Entity(Generic[M_contra, S]):
     version: ClassVar[int] = 1
     """The version of the state's schema. State with a higher version raises `InvalidState`."""
 
-    upgrades: ClassVar[Mapping[int, Callable[[Any], Any]]] = MappingProxyType({})
+    upgrades: ClassVar[Mapping[int, Callable[[Any], Any]]] = frozendict()
     """Functions by version. Each takes the state of that version as plain data, and returns it for the next version.
 
     The result is validated, and is refused if it would lose a field. The function runs at each load of the entity,

@@ -10,9 +10,8 @@ from typing import Any, Self, final
 
 from ._partition_map import MAX_KEY_BYTES, decode_text, encode_text
 from ._stores._protocol import StoredState
-from ._stores._scan import KeyRange, is_full
+from ._stores._scan import KeyRange, Row, is_full
 lazy from ._entity_type import EntityType
-lazy from ._stores._scan import Row
 
 
 class _Listing:

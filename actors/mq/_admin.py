@@ -8,9 +8,8 @@ from typing import Any, Final
 import attrs
 
 from actors._store_retry import StoreRetry
-from leases import Compare, CompareFailed, Delete, Get, LeaseNotFound, OutcomeUnknown, Put
+from leases import Action, Compare, CompareFailed, Delete, Get, KeyValue, LeaseNotFound, OutcomeUnknown, Put
 from lifecycle._util._logs import get_logger
-lazy from leases import Action, KeyValue
 
 from ._channel._capacity import CapacityReservation, CapacityTracker
 from ._channel._configure import change_settings
@@ -18,7 +17,17 @@ from ._channel._join import find_channel, join_channel, wrong_payload_store
 from ._channel._keys import DEAD, ChannelKeys, moved_name
 from ._channel._limits import MESSAGE_OVERHEAD, PrefixScan
 from ._channel._members import sub_order
-from ._channel._records import Batch, Meta, Origin, SubChannelRecord, batch_format, encode_packed, read, size_of
+from ._channel._records import (
+    Batch,
+    Meta,
+    Migration,
+    Origin,
+    SubChannelRecord,
+    batch_format,
+    encode_packed,
+    read,
+    size_of,
+)
 from ._channel._retention import has_lease, revoke_lease, revoke_retired_lease
 from ._channel._settings import CAPACITY_SETTINGS, FIXED_SETTINGS, WORKER_SETTINGS, ChannelSettings, stated
 from ._consumer._backlog import Backlog, BacklogLimits
@@ -28,7 +37,6 @@ from ._errors import ChannelBroken, ChannelNotFound, NoMessage
 from ._stats._failed_messages import dead_letter_id
 lazy from ._channel._client_context import ClientContext
 lazy from ._channel._membership import ChannelMembership, RoleName
-lazy from ._channel._records import Migration
 
 _MAX_ATTEMPTS: Final = 8
 

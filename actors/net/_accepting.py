@@ -6,7 +6,7 @@ tell a stopping server whether a client is waiting. So for Trio's own listeners,
 
 import socket
 from copy import copy
-from typing import Any, TypeAlias, cast, final
+from typing import Any, cast, final
 
 import trio
 
@@ -16,7 +16,7 @@ from lifecycle._util._direct_socket import is_system_socket
 from ._streams import peer_address
 lazy from ._log import ServerLog
 
-Accepted: TypeAlias = tuple[trio.abc.Stream, object]
+type Accepted = tuple[trio.abc.Stream, object]
 """A client's stream and address."""
 
 

@@ -9,12 +9,10 @@ import trio
 
 lazy from actors._model.core._cell import Cell
 
-from ._client import Client
-from ._streams import STREAM_ERRORS, as_tls
+from ._client import Client, ServerParts
+from ._streams import STREAM_ERRORS, TlsStream, as_tls
 lazy from ._capacity import Slot
-lazy from ._client import ServerParts
 lazy from ._log import ServerLog
-lazy from ._streams import TlsStream
 
 type ClientFactory = Callable[[trio.abc.Stream, object, Slot, Cell, ServerParts], Client]
 

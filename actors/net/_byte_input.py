@@ -4,7 +4,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Any, final
 
-lazy import trio
+import trio
 
 from lifecycle import ContractViolation
 from lifecycle._util._direct_socket import DEFAULT_RECEIVE_BYTES, DirectSocket

@@ -14,8 +14,7 @@ from typing import Final
 import trio
 
 from ._output import MAX_UNSENT
-from ._streams import STREAM_ERRORS, as_tls, has_undelivered_output, transport_of, undelivered_bytes
-lazy from ._streams import TlsStream
+from ._streams import STREAM_ERRORS, TlsStream, as_tls, has_undelivered_output, transport_of, undelivered_bytes
 
 MAX_SILENCE: Final = 1.0
 """Seconds of silence after which a client that does not close its side is presumed to send no more."""

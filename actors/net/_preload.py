@@ -24,7 +24,7 @@ MODULES: Final = (
     "lifecycle._util._setup_errors",
     "xxhash",
 )
-"""Modules that functions import, and that no export does."""
+"""Modules that are imported lazily, and that no export loads."""
 
 OPTIONAL_MODULES: Final = (
     "_colorize",

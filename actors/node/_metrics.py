@@ -4,10 +4,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, final
 
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
-lazy from lifecycle._metrics._collector import Sample
 
 lazy from ._node import Node
 

@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Callable
-from typing import Any, Final, Literal, TypeAlias, cast, get_args
+from typing import Any, Final, Literal, cast, get_args
 from urllib.parse import parse_qsl
 
 import attrs
@@ -12,12 +12,11 @@ lazy from actors._model.core._cell import Cell
 
 from ._answers import Refused, parse_limit
 from ._rows import row_of
-from ._tree_index import YieldTimer
+from ._tree_index import FlatTree, YieldTimer
 lazy from ._presenter import Presenter
 lazy from ._rates import Rates
-lazy from ._tree_index import FlatTree
 
-SortKey: TypeAlias = Literal["path", "queued", "handled", "age", "restarts", "rate"]
+SortKey = Literal["path", "queued", "handled", "age", "restarts", "rate"]
 """`path` is tree order, parents first. The other keys sort in descending order."""
 
 MAX_LIMIT: Final = 10_000

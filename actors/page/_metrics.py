@@ -11,14 +11,24 @@ lazy from prometheus_client.metrics_core import Metric
 
 from actors import ActorMetrics
 from actors._queue_metrics import QueueMetrics
-from lifecycle import DiagnosticsSources, GroupClosed, GroupPoisoned, RuntimeMetrics
+from lifecycle import (
+    DiagnosticsSources,
+    GroupClosed,
+    GroupPoisoned,
+    MetadataWriter,
+    RuntimeMetrics,
+    ScheduleSnapshot,
+    ServiceLifecycle,
+)
 from lifecycle._metrics._collector import MetricsHandler
-from lifecycle._metrics._discovery import observer_variable
+from lifecycle._metrics._discovery import ComponentKind, observer_variable
 from lifecycle._metrics._merged import MergedMetrics
 lazy from actors import System
 lazy from actors._jobs.monitor import JobMetrics
-lazy from lifecycle import DiagnosticsSnapshot, MetadataWriter, Schedule, ScheduleSnapshot, ServiceLifecycle
-lazy from lifecycle._metrics._discovery import ComponentKind
+lazy from actors.entities import EntityMetrics
+lazy from actors.node import NodeMetrics
+lazy from leases import LeaseMetrics
+lazy from lifecycle import DiagnosticsSnapshot, Schedule
 lazy from transport import HttpPage
 
 SAMPLE_INTERVAL = 5.0
@@ -70,14 +80,10 @@ class _Components:
                 case "metadata":
                     self._writers.add(component)
                 case "leases":
-                    from leases import LeaseMetrics
-
                     stack.enter_context(self.merged.including(LeaseMetrics(component)))
                 case "channels":
                     stack.enter_context(self.merged.including(QueueMetrics(component)))
                 case "entities":
-                    from actors.entities import EntityMetrics
-
                     stack.enter_context(self.merged.including(EntityMetrics(component)))
                 case "jobs":
                     self.apps.append(app := component.metrics())
@@ -85,8 +91,6 @@ class _Components:
                     with suppress(GroupClosed, GroupPoisoned):  # The app starts during a shutdown.
                         stack.callback(self._context.group.spawn_cancellable(app.run, name="job metrics").cancel)
                 case "node":
-                    from actors.node import NodeMetrics
-
                     stack.enter_context(self.merged.including(NodeMetrics(component)))
                 case "tubes":  # the server runs its own collector, which has to poll
                     stack.enter_context(self.merged.including(component))

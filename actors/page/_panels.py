@@ -10,17 +10,18 @@ import attrs
 import trio
 
 from actors._model.core._internals import core_of
-from lifecycle import MetricsUnavailable, Schedule
+from lifecycle import MetricsUnavailable, Schedule, ServiceLifecycle
 lazy from actors import System
 lazy from actors._leader import Candidate
 lazy from actors._model.core._cell import Cell
 lazy from actors.mq import ChannelClient
+lazy from actors.node import GetNode
 lazy from leases import ClaimHolder, LeaseManager
-lazy from lifecycle import Schedules, ServiceLifecycle
+lazy from lifecycle import Schedules
 lazy from transport import HttpPage
 
 from ._cached_read import CachedRead
-from ._discovery import components, find_schedules
+from ._discovery import PanelActors, PanelName, components, find_schedules
 from ._jobs import JobsPanel
 from ._metrics import start_metrics
 from ._tables import (
@@ -35,7 +36,6 @@ from ._tables import (
     tubes_table,
     with_age,
 )
-lazy from ._discovery import PanelActors, PanelName
 
 TITLES: Final[dict[PanelName, str]] = {
     "jobs": "Jobs",
@@ -130,8 +130,6 @@ class Panels:
                 snapshots = [manager.snapshot() for manager in managers if manager is not None]
                 return [*self._leader_tables(), leases_table(snapshots)] if snapshots else []
             case "nodes":
-                from actors.node import GetNode
-
                 return [nodes_table(actor.get(GetNode())) for actor in made]
             case "channels" if self._clients():
                 return with_age(self._channels.get(), self._channels)

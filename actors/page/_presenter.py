@@ -20,8 +20,7 @@ from lifecycle._util._text import printable
 lazy from actors._model.core._system import System
 
 from ._text import MAX_TEXT, REDACTED, PublicText, public_path
-from ._tree_index import YieldTimer, filter_text
-lazy from ._tree_index import FlatTree
+from ._tree_index import FlatTree, YieldTimer, filter_text
 
 _SERIAL: Final = re.compile(r"#[0-9]+$")
 """The activation number that ends the name of an entity's actor."""

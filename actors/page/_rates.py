@@ -13,8 +13,7 @@ from actors._model.core._internals import core_of
 from lifecycle._util._environment import id_random
 lazy from actors._model.core._system import System
 
-from ._tree_index import YieldTimer
-lazy from ._tree_index import FlatTree
+from ._tree_index import FlatTree, YieldTimer
 
 MAX_MARKS: Final = 8
 """The clients that can measure at one time. The oldest mark is forgotten, so its next response has no rates."""

@@ -17,9 +17,8 @@ from actors._model.core._internals import core_of
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system import System
 
-from ._history import ActorHistory, SampleBuffer
+from ._history import ActorHistory, Sample, SampleBuffer
 from ._tree_index import FlatTree, TreeIndex, YieldTimer
-lazy from ._history import Sample
 lazy from ._subtrees import SubtreeSums
 
 ACTIVE_INTERVAL: Final = 1.0

@@ -4,7 +4,7 @@ Each table describes its own columns, so the front end needs no component-specif
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 from lifecycle._util._struct import Struct, replace
 from lifecycle._util._text import counted
@@ -27,7 +27,7 @@ PUBLIC_COLUMNS: Final = frozenset((
 ))  # fmt: skip
 """The columns whose text is visible without authorization. Lease labels are not, since they name locked keys."""
 
-ColumnFormat: TypeAlias = Literal["text", "error", "state", "count", "rate", "bytes", "time", "date"]
+type ColumnFormat = Literal["text", "error", "state", "count", "rate", "bytes", "time", "date"]
 """The display format of a column. Times are in seconds, and dates in seconds since the epoch."""
 
 

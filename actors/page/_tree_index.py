@@ -1,22 +1,19 @@
 """A flattened index of the actor tree, built in time slices so that it does not stall the event loop."""
 
-from __future__ import annotations
-
 import time
 from typing import Final, final
 
 import attrs
 import trio
 
+from actors._model.core._cell import Cell
 from actors._model.core._inspection import body_name, walk
 from actors._model.core._internals import core_of
-lazy from actors._model.core._cell import Cell
+from actors._model.mailbox._queue import MessageQueue
 lazy from actors._model.core._system import System
-lazy from actors._model.mailbox._queue import MessageQueue
 
-from ._discovery import classify
+from ._discovery import PanelActors, PanelName, Role, classify
 from ._text import MAX_NAME, printable_path
-lazy from ._discovery import PanelActors, PanelName, Role
 
 TIME_SLICE: Final = 0.001
 """Maximum seconds of work between checkpoints."""

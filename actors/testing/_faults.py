@@ -13,14 +13,13 @@ from typing import Any, Literal, Self, cast, final
 import attrs
 import trio
 
-from actors import Actor, InvalidSetting, Lagged, MessageDropped, NotABody, Supervisor, Terminated
+from actors import Actor, Inbox, InvalidSetting, Lagged, MessageDropped, NotABody, Supervisor, Terminated
 from actors._model.core._body import takes_inbox
 from actors._model.core._deferred import deferred_of, sender_of
 from actors._model.core._handlers import HandlerTable
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_outage
-lazy from actors import Inbox
 lazy from actors._model.core._cell import Cell
 
 from ._errors import InjectedCrash

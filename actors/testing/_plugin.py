@@ -1,6 +1,6 @@
 """Load the pytest plugin with `pytest -p actors.testing._plugin`, whether or not its entry point has loaded it."""
 
-lazy import pytest
+import pytest
 
 from _tenure import pytest_plugin
 

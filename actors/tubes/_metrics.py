@@ -7,7 +7,7 @@ from typing import Final, final
 
 import trio
 
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._label_limit import MAX_NAMES, REST
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._address import split_host_port
@@ -15,7 +15,6 @@ from lifecycle._util._durations import to_seconds
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import normalize_url
 from lifecycle._util._recovery_log import RecoveryLog
-lazy from lifecycle._metrics._collector import Sample
 
 from ._client import TubeClient
 from ._errors import TubesError, TubeSettingsInvalid

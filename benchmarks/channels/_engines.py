@@ -5,10 +5,9 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from types import MappingProxyType
 from typing import Any, Final, Protocol, cast
 
-from actors.mq import Outgoing, open_channels
+from actors.mq import ChannelClient, Outgoing, open_channels
 from benchmarks._peers._flow import Job
 from leases import StoreLimits
-lazy from actors.mq import ChannelClient
 
 Put = Callable[[list[bytes]], Awaitable[object]]
 """Puts a batch and returns when it is durable."""

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 
 import attrs
 import trio
@@ -14,9 +13,9 @@ import trio
 from actors import System, aio, open_system
 from benchmarks._common._harness import Case, CaseFailed, Sample, Stopwatch
 
-Side: TypeAlias = Callable[[Stopwatch, int], None]
+type Side = Callable[[Stopwatch, int], None]
 """Does the work for a size, times its essential part, and checks its result."""
-SystemBody: TypeAlias = Callable[[System, Stopwatch, int], Awaitable[None]]
+type SystemBody = Callable[[System, Stopwatch, int], Awaitable[None]]
 
 
 @attrs.frozen

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing
 from functools import cache, partial
 from importlib import import_module
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from actors._jobs.table._control import run_blocking
@@ -19,7 +19,7 @@ from benchmarks._peers._worker import Stopwatch
 from benchmarks.jobs._deployment import Library
 from tests._postgres import sql
 
-Write: TypeAlias = Callable[[str], Awaitable[None]]
+type Write = Callable[[str], Awaitable[None]]
 type OptionalJob = Job[[str], None] | None
 
 _INSERT: Final = "INSERT INTO orders (note) VALUES ({}) RETURNING id"

@@ -8,10 +8,9 @@ from typing import Any
 import trio
 import trio.testing
 
-from actors import ActorMetrics, Inbox, open_system
+from actors import ActorMetrics, Inbox, System, open_system
 from benchmarks._common._harness import Case, Stopwatch, trio_case
 from lifecycle import DiagnosticsSampler, RuntimeMetrics, metrics_page
-lazy from actors import System
 
 #: Number of distinct actor classes.
 CLASSES = 20

@@ -4,14 +4,14 @@ from collections.abc import Awaitable, Callable
 from functools import cache, reduce
 from inspect import iscoroutinefunction
 from operator import or_
-from typing import Any, TypeAlias, get_type_hints
+from typing import Any, get_type_hints
 
 from actors import ActorContext, Inbox, Request, System, handles
 
-Handlers: TypeAlias = dict[type, tuple[Callable[..., Any], bool]]
+type Handlers = dict[type, tuple[Callable[..., Any], bool]]
 """By message class, each handler and whether it is async."""
 
-Conversion: TypeAlias = Callable[[type], Any]
+type Conversion = Callable[[type], Any]
 """A function that takes an actor class, and returns what to spawn instead."""
 
 

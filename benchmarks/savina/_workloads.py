@@ -5,12 +5,12 @@ import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from actors import Actor, Request, handles
 
-AnySystem: TypeAlias = Any
-AnyActor: TypeAlias = Any
+type AnySystem = Any
+type AnyActor = Any
 """A `System` and a `Ref`, or what stands for them in a peer."""
 
 
@@ -31,7 +31,7 @@ class Latch:
         return sum(self.results)
 
 
-Workload: TypeAlias = Callable[[AnySystem, Latch, int], Awaitable[int]]
+type Workload = Callable[[AnySystem, Latch, int], Awaitable[int]]
 """A function that takes a size and returns the number of operations."""
 
 WORKLOADS: Final[dict[str, tuple[Workload, int]]] = {}

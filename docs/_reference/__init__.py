@@ -2,7 +2,7 @@
 
 from typing import Any
 
-lazy from sphinx.application import Sphinx
+from sphinx.application import Sphinx
 
 from . import _docstrings, _links, _pages
 

@@ -3,9 +3,9 @@
 import re
 from typing import get_origin
 
+from sphinx.application import Sphinx
 from sphinx.ext.napoleon import Config
 from sphinx.ext.napoleon.docstring import GoogleDocstring
-lazy from sphinx.application import Sphinx
 
 from tools.internal_names import INTERNAL_CONSTRUCTORS
 

@@ -5,10 +5,10 @@ from functools import cache
 
 from docutils import nodes
 from sphinx import addnodes
+from sphinx.application import Sphinx
 from sphinx.domains.python import PyXRefRole
+from sphinx.environment import BuildEnvironment
 from sphinx.util.nodes import make_refnode
-lazy from sphinx.application import Sphinx
-lazy from sphinx.environment import BuildEnvironment
 
 from ._names import Names, own_names
 

@@ -1,8 +1,8 @@
 """The store operations of one contender: join the wait queue, wait, publish and leave."""
 
+from collections import deque
 from contextlib import suppress
 from random import Random
-lazy from collections import deque
 
 import trio
 
@@ -19,21 +19,22 @@ from leases._errors import (
     invalid_claim,
 )
 from leases._store._base import listed
-from leases._store._transaction import Compare, Delete, Get, List, Put
+from leases._store._transaction import Answer, Compare, Delete, Get, List, Put
 from leases._store._values import KeyValue
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import VIRTUAL_PROCESS, new_random
 lazy from leases._keepalive._cleanup import CleanupQueue
 lazy from leases._keepalive._handle import LeaseHandle
 lazy from leases._store._protocol import CoordinationStore
-lazy from leases._store._transaction import Answer
 lazy from leases._watch._hub import WatchHub
 lazy from leases._watch._view import PrefixView
 lazy from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._wait_queue import (
     AtHead,
+    ClaimLossReason,
     ClaimRecord,
+    Contender,
     Evicted,
     NotYetVisible,
     PositionTracker,
@@ -43,7 +44,6 @@ from ._wait_queue import (
     key_of,
     prefix_of,
 )
-lazy from ._wait_queue import ClaimLossReason, Contender
 
 RELEASE_TIMEOUT = 1.0
 """Timeout in seconds for deleting a claim's key and revoking its lease."""

@@ -18,9 +18,8 @@ from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._validation import is_integer
 lazy from leases._store._protocol import CoordinationStore
 
-from ._block import AllocatorState, CachedIds
+from ._block import AllocatorState, CachedIds, IdBlock, IdReservation, IdRewind
 from ._counter import MAX_ID, CounterLocation, counter_key
-lazy from ._block import IdBlock, IdReservation, IdRewind
 lazy from ._cache import BlockCache
 
 MAX_IDS: Final = 65_536

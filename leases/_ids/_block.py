@@ -8,8 +8,7 @@ from leases._errors import StoreError
 from leases._store._transaction import Compare
 lazy from leases._store._values import KeyValue
 
-from ._counter import MAX_ID, MAX_NONCES, IdCounter, new_nonce
-lazy from ._counter import CounterLocation
+from ._counter import MAX_ID, MAX_NONCES, CounterLocation, IdCounter, new_nonce
 
 RewindReason = Literal["gone", "lower", "forgotten"]
 """The way a counter rewind was detected; see `IdRewind`."""

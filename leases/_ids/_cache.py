@@ -13,8 +13,7 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._thread_limit import on_thread_limit
 lazy from lifecycle import DirectoryInUse, FileLayer, LifecycleError, LocalFiles, sweep_temporaries
 
-from ._block import CachedIds
-lazy from ._block import IdBlock
+from ._block import CachedIds, IdBlock
 lazy from ._cache_file import cache_path, read_cache, write_cache
 lazy from ._counter import CounterLocation
 

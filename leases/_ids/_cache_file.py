@@ -2,8 +2,8 @@
 
 import hashlib
 from collections.abc import Collection
+from pathlib import Path
 from typing import Annotated, Final
-lazy from pathlib import Path
 
 import msgspec
 

@@ -9,10 +9,9 @@ import attrs
 import trio
 
 from leases._errors import LeasesError, StoreClosed
-from leases._store._transaction import Delete
+from leases._store._transaction import Compare, Delete
 from lifecycle._util._logs import get_logger
 lazy from leases._store._protocol import CoordinationStore, LeaseStore
-lazy from leases._store._transaction import Compare
 
 _log = get_logger("tenure.leases.leftovers")
 

@@ -10,10 +10,9 @@ import trio
 from leases._errors import ArgumentRefused, LeaseLost, LeaseReleased
 from lifecycle._util._callables import synchronous
 
-from ._registry_entry import call_safely
+from ._registry_entry import HandleState, LossReason, call_safely
 lazy from ._loop import LeaseClock
 lazy from ._registry import Registry
-lazy from ._registry_entry import HandleState, LossReason
 
 
 @final

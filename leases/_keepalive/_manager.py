@@ -34,10 +34,9 @@ from ._handle import LeaseHandle
 from ._log import KeepaliveLog
 from ._loop import LeaseClock, RenewalLoop
 from ._registry import Registry
-from ._settings import KeepaliveSettings
+from ._settings import KeepaliveSettings, RenewalTiming
 from ._suspend_clock import SuspendMeter
 lazy from ._registry_entry import HandleState, LeaseEntry, LossReason
-lazy from ._settings import RenewalTiming
 lazy from ._snapshot import LeaseManagerSnapshot
 
 MAX_ID_ATTEMPTS = 3

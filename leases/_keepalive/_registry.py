@@ -28,17 +28,15 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from heapq import nsmallest
 from math import inf, isnan
+from random import Random
 from typing import final
-lazy from random import Random
 
 from leases._errors import LeasesError, StoreBusy, StoreUnavailable, TtlMismatch
 lazy from leases._store._protocol import LeaseBackend
 
-from ._registry_entry import BackendState, HandleState, LeaseEntry, Renewal
-from ._settings import MIN_RETRY_DELAY, RenewalTiming
+from ._registry_entry import BackendState, HandleState, LeaseEntry, LossReason, Renewal
+from ._settings import MIN_RETRY_DELAY, KeepaliveSettings, RenewalTiming
 from ._snapshot import MAX_LABELS, KeptBackend, KeptLease, LeaseManagerSnapshot
-lazy from ._registry_entry import LossReason
-lazy from ._settings import KeepaliveSettings
 
 TIMER_TOLERANCE = 1e-6
 """Tolerance in seconds for timers that fire early because of rounding."""

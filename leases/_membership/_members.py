@@ -10,12 +10,10 @@ from types import MappingProxyType
 import attrs
 
 from leases._errors import NewerFormat, RecordDamaged
-from leases._store._values import Changed
-from leases._watch._view import ChangeQueue, Resynced
+from leases._store._values import Change, Changed, KeyValue
+from leases._watch._view import ChangeQueue, PrefixView, Resynced
 from lifecycle._util._rate_limited_log import RateLimitedLog
-lazy from leases._store._values import Change, KeyValue
 lazy from leases._watch._hub import WatchHub
-lazy from leases._watch._view import PrefixView
 
 from ._member import Member, cluster_prefix, unpack_member
 

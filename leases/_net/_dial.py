@@ -13,8 +13,7 @@ from lifecycle._util._thread_limit import on_thread_limit
 from lifecycle._util._tls import describe_tls_failure
 
 from .._errors import CertificateRefused, NotSent
-from ._endpoint import TlsFiles
-lazy from ._endpoint import Endpoint
+from ._endpoint import Endpoint, TlsFiles
 
 
 class _KeyIsEncrypted(Exception):

@@ -6,11 +6,9 @@ from typing import Literal
 
 from leases._errors import CompareFailed, KeyExists, invalid_transaction
 
-from ._transaction import Compare, Delete, DeletePrefix, List, Put
+from ._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
 from ._validation import check_binding, check_key, check_prefix, check_revision, check_value
-from ._values import Page
-lazy from ._transaction import Action, Answer, Get, TransactionResult
-lazy from ._values import StoreLimits
+from ._values import Page, StoreLimits
 
 TransactionCall = Literal["put", "create", "delete", "delete_prefix", "count", "transact", "commit"]
 """The names of the store operations that are transactions."""

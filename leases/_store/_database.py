@@ -5,7 +5,7 @@ The borrower shares the store's connections, so it holds nothing, and works for 
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 lazy from pathlib import Path
 
 lazy from leases.memory._network import SimulatedNetwork
@@ -33,7 +33,7 @@ class MemoryDatabase(NamedTuple):
     """The path from a simulated host, or None outside a simulation."""
 
 
-Database: TypeAlias = PostgresDatabase | SqliteDatabase | MemoryDatabase
+type Database = PostgresDatabase | SqliteDatabase | MemoryDatabase
 
 
 def database_of(store: CoordinationStore) -> Database | None:

@@ -16,9 +16,8 @@ from leases._errors import (
 )
 from lifecycle._util._validation import is_integer
 
-from ._transaction import Compare, Delete, DeletePrefix, Get, List, Put
+from ._transaction import Action, Compare, Delete, DeletePrefix, Get, List, Put
 from ._values import StoreLimits
-lazy from ._transaction import Action
 
 _MAX_INT64 = 2**63 - 1  # IDs and revisions are signed 64-bit integers on the wire.
 _RELATIONS = ("=", "!=", "<", ">")

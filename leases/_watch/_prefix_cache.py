@@ -1,11 +1,8 @@
 """A sans-I/O cache of the keys under a prefix, updated from listings and watch events."""
 
-from __future__ import annotations
-
 import attrs
 
-from leases._store._values import Changed, Removed
-lazy from leases._store._values import Batch, Change, KeyValue, Page
+from leases._store._values import Batch, Change, Changed, KeyValue, Page, Removed
 
 
 @attrs.define

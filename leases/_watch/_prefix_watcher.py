@@ -27,10 +27,10 @@ Rejected:
 from __future__ import annotations
 
 import copy
+import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-lazy import random
 
 import attrs
 import trio

@@ -11,11 +11,10 @@ import attrs
 import trio
 
 from leases._errors import LeaseContractViolation
-from leases._store._values import Change
+from leases._store._values import Change, KeyValue
 from lifecycle._util._callables import synchronous
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
-lazy from leases._store._values import KeyValue
 
 lazy from ._prefix_watcher import PrefixWatcher
 

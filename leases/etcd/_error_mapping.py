@@ -7,6 +7,7 @@ import msgspec
 
 from .._errors import (
     Compacted,
+    LeasesError,
     LoginRefused,
     NotAStore,
     OutcomeUnknown,
@@ -17,7 +18,6 @@ from .._errors import (
     StoreFull,
     StoreUnavailable,
 )
-lazy from .._errors import LeasesError
 
 NOT_FOUND = 5
 """The gRPC code for a missing lease."""

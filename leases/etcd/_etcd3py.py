@@ -2,10 +2,10 @@
 
 import os
 import socket
+import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
-lazy import ssl
 
 import attrs
 import trio
@@ -155,4 +155,5 @@ async def _blocking_socket(stream: trio.SocketStream) -> socket.socket:
 
 
 def _import() -> type[Etcd3PySession]:
+    """Resolve the lazy import, which is slow, and fails without etcd3-py."""
     return Etcd3PySession

@@ -11,10 +11,9 @@ import trio
 
 from .._errors import NotSent
 from .._net._dial import StoreDialer
-from .._net._endpoint import TlsFiles
+from .._net._endpoint import Endpoint, TlsFiles
 from ._http import H11Connection
 from ._protocol import SentUnanswered
-lazy from .._net._endpoint import Endpoint
 lazy from ._http import PooledConnection
 lazy from ._protocol import CallKind
 

@@ -7,8 +7,7 @@ accurately whether any bytes were sent, because that decides whether a write can
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Literal, Protocol
 
-from .._errors import CallFailed
-lazy from .._errors import StoreError
+from .._errors import CallFailed, StoreError
 lazy from .._net._endpoint import Endpoint
 lazy from ._http import PooledConnection
 

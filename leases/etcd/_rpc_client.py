@@ -17,11 +17,13 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from .._errors import (
     CertificateRefused,
+    LeasesError,
     LoginRefused,
     NotAStore,
     NotSent,
     OutcomeUnknown,
     ServerError,
+    StoreError,
     StoreUnavailable,
 )
 from .._net._credentials import Credentials
@@ -29,7 +31,6 @@ from .._net._limiter import CallLimiter
 from ._authenticator import Authenticator
 from ._error_mapping import error_of
 from ._protocol import CONCURRENCY, HttpStatusError, ResponseTooLarge, SentUnanswered
-lazy from .._errors import LeasesError, StoreError
 lazy from .._net._endpoint import Endpoint
 lazy from ._http import PooledConnection
 lazy from ._protocol import CallKind, Transport

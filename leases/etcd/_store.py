@@ -10,8 +10,8 @@ from urllib.parse import quote
 import msgspec
 import trio
 
-from leases._store._base import StoreBase, changes_something
-from leases._store._transaction import Get, List, Put, TransactionResult
+from leases._store._base import StoreBase, TransactionCall, changes_something
+from leases._store._transaction import Action, Compare, Get, List, Put, TransactionResult
 from leases._store._validation import (
     check_binding,
     check_key,
@@ -23,12 +23,9 @@ from leases._store._validation import (
     check_transaction,
     check_ttl,
 )
-from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo, StoreLimits, StoreStatus
+from leases._store._values import NO_LEASE, KeyValue, LeaseGrant, LeaseInfo, Page, StoreLimits, StoreStatus
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
-lazy from leases._store._base import TransactionCall
-lazy from leases._store._transaction import Action, Compare
-lazy from leases._store._values import KeyValue, Page
 
 from .._errors import (
     Compacted,

@@ -7,9 +7,8 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from leases._store._transaction import Delete, DeletePrefix, Get, List, Put
+from leases._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put
 from leases._store._values import KeyValue, Page
-lazy from leases._store._transaction import Action, Answer, Compare
 
 _TARGETS = {
     "create_revision": "CREATE",

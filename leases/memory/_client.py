@@ -8,7 +8,7 @@ from typing import Self
 
 import trio
 
-from leases._store._base import StoreBase, changes_something, succeeded
+from leases._store._base import StoreBase, TransactionCall, changes_something, succeeded
 from leases._store._database import MemoryDatabase
 from leases._store._validation import (
     check_binding,
@@ -21,12 +21,10 @@ from leases._store._validation import (
     check_transaction,
     check_ttl,
 )
-from leases._store._values import StoreStatus
+from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page, StoreStatus
 from lifecycle._util._durations import to_seconds
-lazy from leases._store._base import TransactionCall
 lazy from leases._store._protocol import CoordinationStore
 lazy from leases._store._transaction import Action, Compare, Get, List, TransactionResult
-lazy from leases._store._values import KeyValue, LeaseGrant, LeaseInfo, Page
 lazy from lifecycle._util._environment import StoreConnection
 
 from ._faults import check_duration

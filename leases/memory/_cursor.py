@@ -2,8 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from leases._store._values import Batch
-lazy from leases._store._values import Change
+from leases._store._values import Batch, Change
 
 from .._errors import Compacted, RevisionNotReached
 lazy from ._keyspace import MemoryKeyspace

@@ -2,15 +2,12 @@
 
 import operator
 from collections.abc import Callable, Collection, Sequence
+from random import Random
 from typing import Any
-lazy from random import Random
 
-from leases._store._lease_table import LeaseTable
-from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
-from leases._store._values import NO_LEASE, LeaseGrant, LeaseInfo
-lazy from leases._store._lease_table import Lease
-lazy from leases._store._transaction import Action, Answer, Compare
-lazy from leases._store._values import KeyValue, Page
+from leases._store._lease_table import Lease, LeaseTable
+from leases._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
+from leases._store._values import NO_LEASE, KeyValue, LeaseGrant, LeaseInfo, Page
 
 from .._errors import LeaseExists, LeaseNotFound, StoreFull
 from ._cursor import CursorIndex, WatchCursor

@@ -9,9 +9,8 @@ from itertools import islice
 
 import attrs
 
-from leases._store._values import Changed, KeyValue, Page, Removed
+from leases._store._values import Change, Changed, KeyValue, Page, Removed
 from lifecycle._util._struct import replace
-lazy from leases._store._values import Change
 
 from .._errors import ArgumentRefused, Compacted, RevisionNotReached
 

@@ -7,15 +7,12 @@ import attrs
 from leases._store._builtin_payloads import PayloadsOnStore
 from leases._store._payload_frame import encode_frame
 from leases._store._payload_validation import check_names, check_values, contiguous
-from leases._store._transaction import Delete, Get, Put
+from leases._store._transaction import Action, Delete, Get, Put, TransactionResult
 from leases._store._validation import check_lease_id
-from leases._store._values import NO_LEASE, KeyValue
-from leases.payload._store import PayloadUsage
+from leases._store._values import NO_LEASE, KeyValue, LeaseGrant, StoreLimits
+from leases.payload._store import Parts, PayloadUsage
 from lifecycle._util._parse import backend_of
 lazy from leases._store._protocol import CoordinationStore
-lazy from leases._store._transaction import Action, TransactionResult
-lazy from leases._store._values import LeaseGrant, StoreLimits
-lazy from leases.payload._store import Parts
 
 from .._errors import LeaseNotFound, OutcomeUnknown, StoreSilent, ValueTooLarge
 

@@ -11,9 +11,8 @@ from leases._store._lease_table import LeaseTable
 from leases._store._payload_validation import check_name, check_names, freeze_parts
 from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
-from leases.payload._store import PayloadUsage
+from leases.payload._store import Parts, PayloadUsage
 from lifecycle._util._environment import id_random, new_random
-lazy from leases.payload._store import Parts
 
 from .._errors import LeaseExists, LeaseNotFound, PayloadsFull, StoreClosed
 

@@ -1,17 +1,14 @@
 """Encode transactions as arguments of the stored routines, and decode what those return. Sans-I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from struct import Struct
 from typing import Final, NamedTuple, final
 
 from leases._sql.postgres._binary import bigint_array, bytea_array
 
-from .._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
+from .._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
 from .._store._values import KeyValue, Page
 from . import _routines
-lazy from .._store._transaction import Action, Answer, Compare
 
 _ITEM: Final = Struct("!6q")  # create_revision, mod_revision, version, lease, and the sizes of the key and the value
 _NUMBER: Final = Struct("!q")

@@ -14,8 +14,7 @@ from math import inf
 from typing import Final, final
 from zlib import crc32
 
-from .._store._transaction import Delete, DeletePrefix, Put
-lazy from .._store._transaction import Action
+from .._store._transaction import Action, Delete, DeletePrefix, Put
 
 ANY_KEY: Final = b"*"
 KEEP_POLLING: Final = b"+"

@@ -9,13 +9,12 @@ import trio
 lazy from psycopg.pq.abc import PGresult
 
 from leases._sql.postgres._binary import bigint, boolean, decode_rows
-from leases._sql.postgres._pool import ConnectionPool
+from leases._sql.postgres._pool import CallKind, ConnectionPool
 from leases._sql.postgres._repair import LOST_ROW_ADVICE
 from leases._sql.postgres._settings import script_settings
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
 lazy from leases._sql.postgres._blocking import BlockingPool
-lazy from leases._sql.postgres._pool import CallKind
 lazy from leases._sql.postgres._url import PostgresUrl
 
 from .._errors import (

@@ -39,10 +39,9 @@ from leases._sql.postgres._binary import bigint, bytea_array
 
 from .._errors import Compacted, LeasesError, StoreClosed, WatchLost
 from .._store._validation import prefix_range
-from .._store._values import Batch, Changed, Removed
+from .._store._values import Batch, Change, Changed, Removed
 from . import _routines
 from ._hints import ANY_KEY, KEEP_POLLING, POLL_WINDOW, decode_hint, directory_of
-lazy from .._store._values import Change
 lazy from ._encoding import Reply
 lazy from ._session import Session, Status
 

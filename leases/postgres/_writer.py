@@ -1,7 +1,5 @@
 """Group commit: a store has one write of keys in flight, and sends the transactions that wait for it together."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,12 +14,10 @@ import trio
 from leases._sql.postgres._listener import CHANNEL
 
 from .._errors import LeaseNotFound, LeasesError, OutcomeUnknown, StoreClosed, StoreUnavailable
-from .._store._transaction import Put
+from .._store._transaction import Put, TransactionResult
 from . import _routines
-from ._encoding import transaction_arguments
+from ._encoding import Transaction, transaction_arguments
 from ._hints import HintPolicy, changed_directories
-lazy from .._store._transaction import TransactionResult
-lazy from ._encoding import Transaction
 lazy from ._session import Session
 
 GROUP_OPERATIONS: Final = 2000

@@ -11,11 +11,9 @@ from typing import Final, cast
 lazy from sqlite3 import Connection
 
 from leases._errors import Compacted, LeaseNotFound, RevisionNotReached
-from leases._store._transaction import Delete, DeletePrefix, Get, List, Put, TransactionResult
+from leases._store._transaction import Action, Answer, Compare, Delete, DeletePrefix, Get, List, Put, TransactionResult
 from leases._store._validation import prefix_range
-from leases._store._values import NO_LEASE, Changed, KeyValue, Page, Removed
-lazy from leases._store._transaction import Action, Answer, Compare
-lazy from leases._store._values import Change
+from leases._store._values import NO_LEASE, Change, Changed, KeyValue, Page, Removed
 
 HISTORY_REVISIONS: Final = 10_000
 HISTORY_BYTES: Final = 64 * 1024**2

@@ -7,9 +7,8 @@ import trio
 from leases._errors import RevisionNotReached, StoreUnavailable, WatchLost
 from leases._store._values import Batch
 
-from ._requests import SqliteRequest
+from ._requests import SqliteRequest, WatchPosition
 lazy from ._client import WorkerClient
-lazy from ._requests import WatchPosition
 lazy from ._transaction import Transaction
 
 

@@ -30,9 +30,9 @@ import os
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from sqlite3 import Error as SqliteError
-from typing import Any, Final, Literal, TypeAlias
-lazy from pathlib import Path
+from typing import Any, Final, Literal
 
 from leases._errors import LeasesError
 from leases._sql.sqlite import _clock
@@ -40,8 +40,7 @@ from leases._sql.sqlite._error_mapping import is_corrupt, is_full, is_locked, st
 
 from ._database import Database
 from ._pacing import MAX_POLL, WatchPacing
-from ._requests import GROUP_REQUESTS
-lazy from ._requests import RequestQueue, SqliteRequest, WatchPosition
+from ._requests import GROUP_REQUESTS, RequestQueue, SqliteRequest, WatchPosition
 lazy from ._transaction import Transaction
 
 # All in seconds.
@@ -59,9 +58,9 @@ _STREAK_PAUSE: Final = 0.002
 
 _MANY_WATCHES: Final = 8
 
-_Outcome: TypeAlias = Literal["done", "blocked", "store_unchanged"]
+type _Outcome = Literal["done", "blocked", "store_unchanged"]
 """The result of a step's writes or reads. If a write finds the store unchanged, the parked watches need no read."""
-_Stage: TypeAlias = Literal["before_commit", "commit", "autocommit"]
+type _Stage = Literal["before_commit", "commit", "autocommit"]
 
 
 class SqliteWorker:

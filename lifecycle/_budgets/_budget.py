@@ -13,6 +13,8 @@ from ._key import BudgetKey
 from ._limits import BudgetLimits, Rate, Reserve, check_limits, check_name
 from ._node import (
     BudgetNode,
+    Chain,
+    Obstacle,
     closed_node,
     commit,
     count_rejection,
@@ -26,7 +28,6 @@ from ._permit import Permit
 from ._snapshot import BudgetSnapshot
 from ._tree import BudgetTree
 from ._waiters import CallbackWaiter, PermitWaiter
-lazy from ._node import Chain, Obstacle
 
 NO_RESERVE = Reserve()
 

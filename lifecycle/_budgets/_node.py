@@ -14,8 +14,7 @@ from typing import Literal, final
 
 lazy import trio
 
-from ._errors import BudgetClosed, BudgetExhausted, BudgetRefusal
-lazy from ._errors import Dimension
+from ._errors import BudgetClosed, BudgetExhausted, BudgetRefusal, Dimension
 lazy from ._limits import BudgetLimits, Rate
 lazy from ._tree import BudgetTree
 lazy from ._waiters import BudgetWaiter

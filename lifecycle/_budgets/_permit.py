@@ -6,8 +6,7 @@ from typing import Self, final
 import trio
 
 from ._errors import invalid_amount, permit_spent
-from ._node import commit, count_rejection, find_obstacle, free, rejection_error
-lazy from ._node import Chain
+from ._node import Chain, commit, count_rejection, find_obstacle, free, rejection_error
 
 
 @final

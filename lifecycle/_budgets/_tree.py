@@ -7,10 +7,8 @@ from typing import final
 import trio
 
 from ._errors import BudgetClosed, BudgetRefusal
-from ._node import commit, free
-from ._waiters import expired
-lazy from ._node import BudgetNode, Chain
-lazy from ._waiters import BudgetWaiter
+from ._node import BudgetNode, Chain, commit, free
+from ._waiters import BudgetWaiter, expired
 
 type Charge = tuple[Chain, int, int, bool]
 """The charge of a permit: chain, count, bytes and control flag."""

@@ -13,9 +13,8 @@ from typing import final
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from ._errors import WaitExpired
+from ._errors import BudgetRefusal, WaitExpired
 from ._permit import Permit
-lazy from ._errors import BudgetRefusal
 lazy from ._node import BudgetNode, Chain
 
 

@@ -16,14 +16,13 @@ import trio
 from lifecycle._errors import ConfigInvalid
 from lifecycle._metrics._histogram import BOUNDS, Histogram
 from lifecycle._report._outcomes import OutcomeCounts
-from lifecycle._tasks._task import TASK_KINDS
+from lifecycle._tasks._task import TASK_KINDS, TaskKind, TaskRecord
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._text import encodable_json
 from lifecycle._util._validation import is_integer, is_number
 lazy from lifecycle._metadata._writer import MetadataWriter
 lazy from lifecycle._runtime._context import ServiceContext
 lazy from lifecycle._tasks._group import TaskGroup
-lazy from lifecycle._tasks._task import TaskKind, TaskRecord
 
 from ._resource_sections import budgets_section, lanes_section, memory_section, service_section, shutdown_section
 from ._sections import (
@@ -35,15 +34,14 @@ from ._sections import (
     MemorySection,
     MetadataSection,
     SchedulesSection,
+    Scope,
     ServiceSection,
     ShutdownSection,
     TargetsSection,
     TaskDetail,
     TasksSection,
 )
-from ._sources import DiagnosticsSources
-lazy from ._sections import Scope
-lazy from ._sources import SchedulesSource
+from ._sources import DiagnosticsSources, SchedulesSource
 
 JSON_FORMAT = 1
 

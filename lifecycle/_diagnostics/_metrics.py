@@ -8,12 +8,11 @@ from typing import final
 
 from lifecycle._lanes._policy import LANES
 from lifecycle._machine._memory import MEMORY_SOURCES
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._metric import Metric
 from lifecycle._report._outcomes import OUTCOME_NAMES
 from lifecycle._service._state import SERVICE_STATES
 from lifecycle._tasks._task import TASK_KINDS
-lazy from lifecycle._metrics._collector import Sample
 
 from ._resource_sections import SHUTDOWN_REASONS
 lazy from ._diagnostics import DiagnosticsSnapshot

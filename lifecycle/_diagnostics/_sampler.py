@@ -10,8 +10,7 @@ from lifecycle._errors import ConfigInvalid
 from lifecycle._util._durations import to_seconds
 lazy from lifecycle._runtime._context import ServiceContext
 
-from ._diagnostics import DEFAULT_OPTIONS, diagnose
-lazy from ._diagnostics import DiagnosticsOptions, DiagnosticsSnapshot
+from ._diagnostics import DEFAULT_OPTIONS, DiagnosticsOptions, DiagnosticsSnapshot, diagnose
 lazy from ._sources import DiagnosticsSources
 
 

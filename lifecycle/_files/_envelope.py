@@ -7,8 +7,8 @@ The 128-bit XXH3 checksum detects corruption, not tampering.
 """
 
 import re
+from pathlib import Path
 from typing import Final, NamedTuple
-lazy from pathlib import Path
 
 lazy import xxhash
 

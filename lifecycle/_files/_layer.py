@@ -10,15 +10,14 @@ import os
 import stat
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Literal, Protocol, Self, TypeAlias, final
+from typing import Final, Literal, Protocol, Self, final
 
 import attrs
 
-from lifecycle._util._environment import simulated_environment
+from lifecycle._util._environment import Environment, simulated_environment
 from lifecycle._util._fork_files import close_in_child
-lazy from lifecycle._util._environment import Environment
 
-FileData: TypeAlias = bytes | bytearray | memoryview
+FileData = bytes | bytearray | memoryview
 """A bytes-like object that can be written to a file."""
 
 FileKind = Literal["file", "directory", "link", "other"]

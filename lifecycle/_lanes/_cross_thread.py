@@ -8,11 +8,10 @@ from typing import final
 import trio
 
 from lifecycle._errors import GroupClosed, GroupPoisoned
-from lifecycle._tasks._task import WatchedTask
+from lifecycle._tasks._task import TaskHandle, WatchedTask
 from lifecycle._util._exceptions import with_ordinary_errors
 lazy from lifecycle._report._outcomes import Outcome
 lazy from lifecycle._tasks._group import TaskGroup
-lazy from lifecycle._tasks._task import TaskHandle
 
 from ._errors import LaneClosed, LaneRefusal, loop_not_running
 

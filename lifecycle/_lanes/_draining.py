@@ -7,9 +7,8 @@ from typing import final
 from lifecycle._util._callables import name_of
 lazy from lifecycle._runtime._context import ServiceContext
 
-from ._call import CallOptions, make_call
+from ._call import Call, CallOptions, make_call
 from ._errors import LaneClosed, LaneRefusal, LeaseExpired
-lazy from ._call import Call
 lazy from ._lane import Lane
 
 

@@ -13,10 +13,9 @@ lazy from lifecycle._tasks._group import TaskGroup
 from ._call import CallOptions, make_call
 from ._cross_thread import CrossThreadCall
 from ._errors import lane_misused
-from ._snapshot import snapshot
+from ._snapshot import LaneSnapshot, snapshot
 lazy from ._policy import LaneKind, LanePolicy
 lazy from ._pool import LaneCounters, LanePool
-lazy from ._snapshot import LaneSnapshot
 
 
 class Lane:

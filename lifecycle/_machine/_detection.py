@@ -15,8 +15,7 @@ from lifecycle._errors import MEMORY_VARIABLE, MemoryVariableInvalid, memory_und
 from lifecycle._util._parse import parse_size, unquoted
 
 from ._machine import LocalMachine
-from ._memory import MemoryLimit
-lazy from ._memory import MemorySource
+from ._memory import MemoryLimit, MemorySource
 
 UNKNOWN_PARALLELISM = 4
 """The fallback when the CPU count is unavailable."""

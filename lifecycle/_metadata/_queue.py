@@ -5,8 +5,6 @@ served round-robin. A started write holds its bytes, permit and target until `se
 is cancelled.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
@@ -27,18 +25,19 @@ from ._errors import (
 )
 from ._pending_write import PendingWrite, WaiterCount
 from ._receipt import MetadataReceipt
-from ._resource import digest_of
+from ._resource import ResourceState, digest_of
 from ._types import (
     LAST_GENERATION,
     CommitOutcomeUnknown,
     Durable,
     FailedBeforeCommit,
+    MetadataOutcome,
+    MetadataSettings,
     MetadataWrite,
+    Retirement,
     TargetConflict,
 )
-lazy from ._resource import ResourceState
 lazy from ._targets import MetadataTargets
-lazy from ._types import MetadataOutcome, MetadataSettings, Retirement
 
 
 @attrs.frozen(eq=False)

@@ -8,9 +8,8 @@ import trio
 from lifecycle._util._callables import synchronous
 
 from ._errors import MetadataCommitUnknown, MetadataWriteFailed
-from ._types import CommitOutcomeUnknown, Durable
+from ._types import CommitOutcomeUnknown, Durable, MetadataOutcome
 lazy from ._pending_write import PendingWrite
-lazy from ._types import MetadataOutcome
 
 
 @final

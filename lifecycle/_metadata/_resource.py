@@ -6,8 +6,8 @@ After its file is read, a resource adopts the stored generation or clears its fe
 from __future__ import annotations
 
 from hashlib import blake2b
+from pathlib import Path
 from typing import final
-lazy from pathlib import Path
 
 import attrs
 

@@ -12,9 +12,8 @@ from typing import final
 from lifecycle._errors import ConfigInvalid, OperationalError
 
 from ._resource import ResourceState
-from ._types import MetadataTargetsStats
+from ._types import ConflictWhy, MetadataTargetsStats
 lazy from ._queue import MetadataQueue
-lazy from ._types import ConflictWhy
 
 
 def _resolve(path: Path) -> Path:

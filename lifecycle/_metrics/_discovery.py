@@ -2,15 +2,15 @@
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import trio
 
 from lifecycle._util._environment import PerProcess, simulated_environment
 
-ComponentKind: TypeAlias = Literal["channels", "entities", "jobs", "leases", "metadata", "node", "schedule", "tubes"]
+type ComponentKind = Literal["channels", "entities", "jobs", "leases", "metadata", "node", "schedule", "tubes"]
 
-Observer: TypeAlias = Callable[[ComponentKind, Any], AbstractContextManager[None]]
+type Observer = Callable[[ComponentKind, Any], AbstractContextManager[None]]
 
 _OF_RUN: Final = trio.lowlevel.RunVar[Observer | None]("tenure_component_observer", default=None)
 _OF_HOST: Final = PerProcess[Observer]()

@@ -4,15 +4,14 @@ from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from operator import add
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
-from ._collector import Collector
+from ._collector import Collector, Sample
 from ._histogram import Histogram
 from ._label_limit import LabelLimiter
 from ._metric import NAMES
-lazy from ._collector import Sample
 
-Series: TypeAlias = tuple[str, tuple[str, ...]]
+type Series = tuple[str, tuple[str, ...]]
 
 _NOT_ADDITIVE: Final[dict[str, Callable[[float, float], float]]] = {
     "tenure_channels_oldest_seconds": max,

@@ -2,17 +2,16 @@
 
 from collections.abc import Mapping
 from math import prod
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import attrs
 lazy from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from ._label_limit import MAX_NAMES
 
-if TYPE_CHECKING:
-    Family: TypeAlias = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
+type Family = CounterMetricFamily | GaugeMetricFamily | HistogramMetricFamily
 
-MetricKind: TypeAlias = Literal["gauge", "counter", "histogram"]
+type MetricKind = Literal["gauge", "counter", "histogram"]
 
 NAMES: Final[tuple[str, ...]] = ()
 """The marker for a label with user-defined values: up to `MAX_NAMES`, plus one for the rest."""

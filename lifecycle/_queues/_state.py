@@ -5,12 +5,15 @@ from collections.abc import Callable, Collection, Hashable
 from math import inf
 from typing import final
 
+import trio
 from outcome import Value
 from trio.lowlevel import reschedule
-lazy import trio
 
-from lifecycle._budgets._errors import QueueClosed, invalid_amount, queue_misused
+from lifecycle._budgets._errors import BudgetRefusal, QueueClosed, invalid_amount, queue_misused
 from lifecycle._budgets._node import (
+    BudgetNode,
+    Chain,
+    Obstacle,
     closed_node,
     commit,
     count_rejection,
@@ -23,13 +26,10 @@ from lifecycle._budgets._node import (
 from lifecycle._budgets._permit import Permit
 from lifecycle._budgets._waiters import TaskWaiter
 lazy from lifecycle._budgets._budget import Budget
-lazy from lifecycle._budgets._errors import BudgetRefusal
-lazy from lifecycle._budgets._node import BudgetNode, Chain, Obstacle
 lazy from lifecycle._budgets._tree import BudgetTree
 
 from ._item import ENQUEUED, BudgetedItem, Pushed, QueueSnapshot, Rejected
-from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, effective_age, policy_name
-lazy from ._policies import QueuePolicy
+from ._policies import CloseSlowConsumer, Coalesce, CoalesceLatest, DropStale, QueuePolicy, effective_age, policy_name
 
 type Entry[T] = tuple[T, int, bool, float]
 """An item, its bytes, whether it is control work, and when it was pushed."""

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import Literal
 
 import attrs
-lazy import trio
+import trio
 
 from lifecycle._errors import ConfigInvalid
 from lifecycle._lanes._policy import LaneSettings

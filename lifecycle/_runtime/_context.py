@@ -4,7 +4,7 @@ from contextlib import AbstractContextManager
 from datetime import timedelta
 from typing import NoReturn, final
 
-lazy import trio
+import trio
 
 from lifecycle._errors import GroupClosed, GroupPoisoned, InvalidArgument
 from lifecycle._tasks._group import TaskGroup

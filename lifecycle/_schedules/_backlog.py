@@ -1,7 +1,7 @@
 """The sans-I/O policy for overlapping runs and missed ticks."""
 
 from collections import deque
-from typing import Literal, TypeAlias, final
+from typing import Literal, final
 
 import attrs
 
@@ -28,7 +28,7 @@ def bounded_catch_up(runs: int) -> BoundedCatchUp:
     return BoundedCatchUp(runs)
 
 
-MissedTicks: TypeAlias = Literal["skip", "coalesce_latest"] | BoundedCatchUp
+MissedTicks = Literal["skip", "coalesce_latest"] | BoundedCatchUp
 """The policy for ticks that find no free slot: skip them, run once for all of them, or queue a bounded number."""
 
 RunNowAnswer = Literal["started", "queued", "already_queued"]

@@ -201,7 +201,7 @@ def _zone(zone: object) -> tzinfo:
 def _matches(expression: object, since: datetime) -> Iterator[datetime]:
     """Iterate over the matching naive or UTC times after `since`."""
     try:
-        from cronsim import CronSim, CronSimError
+        from cronsim import CronSim, CronSimError  # noqa: PLC0415 (it may be missing)
     except ImportError as exc:
         raise OperationalError("Cron requires cronsim. Install it with: pip install cronsim tzdata") from exc
     if not isinstance(expression, str):

@@ -7,13 +7,12 @@ import attrs
 import trio
 
 from lifecycle._errors import monitor_misplaced
-from lifecycle._tasks._task import TaskHandle, WatchedTask
+from lifecycle._tasks._task import StopMode, TaskHandle, TaskKind, WatchedTask
 from lifecycle._util._callables import name_of, resolved
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger, place
 lazy from lifecycle._report._outcomes import Outcome
 lazy from lifecycle._tasks._group import TaskGroup
-lazy from lifecycle._tasks._task import StopMode, TaskKind
 
 CriticalKind = Literal["panicked", "exited_unexpectedly", "unrecoverable"]
 """The kind of failure: an unhandled exception, a service that returned early, or a manually recorded failure."""

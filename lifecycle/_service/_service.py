@@ -18,11 +18,9 @@ lazy from lifecycle._runtime._coordinator import RuntimeHandle
 lazy from lifecycle._tasks._deadline import ShutdownDeadline
 
 from ._settings import ServiceSettings
-from ._state import next_state
-from ._tasks import ServiceTasks
+from ._state import ServiceCall, ServiceState, next_state
+from ._tasks import ServiceServer, ServiceTasks
 lazy from ._critical import CriticalFailure
-lazy from ._state import ServiceCall, ServiceState
-lazy from ._tasks import ServiceServer
 
 RecoveryPolicy = Literal["revoke_readiness", "fail", "fail_and_shutdown"]
 """The response to a critical failure: become unready, also mark the service failed, or also shut down."""

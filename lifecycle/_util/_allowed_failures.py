@@ -2,13 +2,13 @@
 
 import sys
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias, cast, final
+from typing import Final, cast, final
 
 from ._exception_tree import members, related_errors, relayed_failure
 
-ErrorClasses: TypeAlias = tuple[type[BaseException], ...]
+type ErrorClasses = tuple[type[BaseException], ...]
 
-UnreadFailures: TypeAlias = bool | type[BaseException] | ErrorClasses
+type UnreadFailures = bool | type[BaseException] | ErrorClasses
 
 MARKER: Final = "@pytest.mark.actor_system({})"
 

@@ -6,11 +6,11 @@ Put each such wait in `blocking_call`, or a timeout around it expires at once in
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
 import trio
 
-CallKind: TypeAlias = Literal["thread", "file", "stop", "asyncio", "store", "boot", "process", "exit"]
+type CallKind = Literal["thread", "file", "stop", "asyncio", "store", "boot", "process", "exit"]
 """A dedicated thread has a "stop". A child process has a "boot", its calls ("process") and an "exit"."""
 
 

@@ -7,14 +7,13 @@ These functions work in any thread, and do nothing in production. `UnseenFailure
 """
 
 from collections.abc import Hashable
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
 import trio
 
-from _tenure.observation import OBSERVATIONS
-lazy from _tenure.observation import Observation
+from _tenure.observation import OBSERVATIONS, Observation
 
-Excuse: TypeAlias = Literal["declared", "possibly handled"]
+type Excuse = Literal["declared", "possibly handled"]
 """The application has said that it expects the error, or a cancellation has cut short the code that was handling it."""
 
 

@@ -10,7 +10,7 @@ lazy import decimal
 
 from trio.lowlevel import current_task
 
-_NOTHING: Final = object()
+_NOTHING = sentinel("_NOTHING")
 _DECIMAL_SETTINGS: Final = attrgetter("prec", "rounding", "Emin", "Emax", "capitals", "clamp", "traps")
 
 

@@ -3,7 +3,7 @@
 import logging
 import sys
 from collections.abc import Mapping, MutableMapping
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from ._exception_tree import members
 from ._log_lines import guard_traceback, safe_message
@@ -22,13 +22,7 @@ LEVELS: dict[Level, int] = {
 }
 
 
-if TYPE_CHECKING:
-    _Adapter = logging.LoggerAdapter[logging.Logger]
-else:
-    _Adapter = logging.LoggerAdapter
-
-
-class GuardedLogger(_Adapter):
+class GuardedLogger(logging.LoggerAdapter[logging.Logger]):
     """A standard logger that takes any exception as `exc_info`. `logging` tests its truth value before any filter."""
 
     def process(self, msg: object, kwargs: MutableMapping[str, Any]) -> tuple[object, MutableMapping[str, Any]]:

@@ -1,12 +1,11 @@
 """A re-export of msgspec's `Struct` with complete type annotations."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, dataclass_transform
 
 __all__ = ["Struct", "asdict", "field", "replace"]
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any, dataclass_transform
 
     def field[T](*, default_factory: Callable[[], T]) -> T:
         """Declare a field whose default is created for each instance."""

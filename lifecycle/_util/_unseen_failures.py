@@ -13,11 +13,10 @@ from collections import deque
 from collections.abc import Hashable, Iterable, Iterator
 from typing import Final, NamedTuple, final
 
-from ._allowed_failures import assertion_in, is_instance, remote_identity
+from ._allowed_failures import AllowedFailures, assertion_in, is_instance, remote_identity
 from ._exception_tree import earlier_error, leaves, members, relayed_failure, walk_errors
 from ._text import MAX_LINE, describe_error, encodable, error_text
 from ._tracebacks import application_line
-lazy from ._allowed_failures import AllowedFailures
 lazy from ._error_observers import Excuse
 
 MAX_PENDING: Final = 100_000

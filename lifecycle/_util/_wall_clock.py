@@ -8,8 +8,7 @@ from typing import Final, final
 
 import trio
 
-from lifecycle._util._environment import simulated_environment
-lazy from lifecycle._util._environment import Environment
+from lifecycle._util._environment import Environment, simulated_environment
 
 RANDOM_SKEW_LAG: Final = 30.0
 """Seconds within which a clock notices the skew of a simulation's random fault. The replays that users have stored

@@ -2,7 +2,7 @@
 
 import pytest
 
-lazy from actors import System
+from actors import System
 
 
 @pytest.fixture

@@ -48,7 +48,7 @@ class Dog:
     name: str
 
 
-Either = TypeAliasType("Either", Batch[T] | Box[T], type_params=(T,))
+Either = TypeAliasType("Either", Batch[T] | Box[T], type_params=(T,))  # noqa: UP040
 
 
 class Echo(Actor[Either[T]], Generic[T]):

@@ -7,7 +7,7 @@ from contextlib import AbstractAsyncContextManager
 import pytest
 import trio.testing
 
-lazy from leases import CoordinationStore
+from leases import CoordinationStore
 
 from ._backends import ETCD, MEMORY, Backend
 from ._etcd import EtcdServer

@@ -4,7 +4,7 @@ The parser validates numbers and names, and produces `Refused` for invalid input
 integer seconds, and tube names are raw bytes.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from lifecycle._util._contents import struct_repr
 from lifecycle._util._struct import Struct
@@ -168,7 +168,7 @@ class RefusedPut(Refused, frozen=True, gc=False, array_like=True, tag=True):
     """A rejected `put`, such as one whose body is too large or lacks its CRLF."""
 
 
-Command: TypeAlias = (
+Command = (
     Put | Use | Reserve | ReserveWithTimeout | ReserveJob | Delete | Release | Bury | Touch | Watch | Ignore
     | Peek | PeekReady | PeekDelayed | PeekBuried | Kick | KickJob | PauseTube
     | Stats | StatsTube | StatsJob | ListTubes | ListTubeUsed | ListTubesWatched | Quit | Refused

@@ -8,9 +8,9 @@ from contextlib import suppress
 from typing import Final, final
 
 import trio
+from trio.abc import Stream
+from wsproto.events import Ping
 from wsproto.frame_protocol import CloseReason
-lazy from trio.abc import Stream
-lazy from wsproto.events import Ping
 
 from transport._errors import SocketClosed
 from transport._websocket._frames import PONG, TEXT, Close, Decoder, encode, encode_close

@@ -1,10 +1,10 @@
 """Accept incoming connections from peers."""
 
 import os
+import ssl
 from collections import Counter
 from contextlib import suppress
 from typing import Final, final
-lazy import ssl
 
 import trio
 
@@ -17,10 +17,9 @@ from lifecycle._util._recovery_log import RecoveryLog
 from lifecycle._util._tls import tls_reason
 
 from .._errors import ListenFailed, TransportError, accept_failed
-from ._address import TcpAddress, UnixAddress, check_protection, listen
+from ._address import Address, TcpAddress, UnixAddress, check_protection, listen
 from ._errors import HandshakeFailed
 from ._tls import encrypted
-lazy from ._address import Address
 lazy from ._link import Link
 lazy from ._links import Links
 

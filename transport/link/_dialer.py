@@ -1,9 +1,9 @@
 """Connect to one address, and reconnect with backoff. The backoff policy is sans-I/O."""
 
 import random
+import ssl
 from collections.abc import Callable
 from typing import Final, final
-lazy import ssl
 
 import attrs
 import trio
@@ -12,9 +12,8 @@ from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 
-from ._address import UnixAddress, check_protection, connect, is_open
+from ._address import Address, UnixAddress, check_protection, connect, is_open
 from ._errors import HandshakeFailed, Why
-lazy from ._address import Address
 lazy from ._link import Link
 lazy from ._links import Links
 

@@ -11,8 +11,7 @@ from typing import Final, final
 
 from wsproto import ConnectionType, WSConnection
 from wsproto.connection import ConnectionState
-from wsproto.events import BytesMessage
-lazy from wsproto.events import Event
+from wsproto.events import BytesMessage, Event
 
 BINARY: Final = 0x82
 """The first byte of an unfragmented binary message."""

@@ -3,11 +3,10 @@
 import enum
 import math
 from collections import deque
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from transport._framing._bundle import BEGIN, LAST, PIECE, length_of
-from transport._framing._frame import stamp
-lazy from transport._framing._frame import Frame
+from transport._framing._frame import Frame, stamp
 
 from ._settings import MAX_BULK_FRAME
 
@@ -47,7 +46,7 @@ class DeadlineFrame:
         return stamp(self._data, self.frame.deadline - now)
 
 
-Item: TypeAlias = bytes | DeadlineFrame
+type Item = bytes | DeadlineFrame
 
 
 def item_of(frame: Frame, now: float) -> Item:

@@ -18,12 +18,13 @@ from wsproto.events import (
     AcceptConnection,
     BytesMessage,
     CloseConnection,
+    Event,
     RejectConnection,
+    RejectData,
     Request,
     TextMessage,
 )
 from wsproto.utilities import LocalProtocolError
-lazy from wsproto.events import Event, RejectData
 
 from lifecycle._util._text import printable
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, Flag
-from typing import Annotated, Any, Final, NotRequired, Required, TypeAlias, Union
+from typing import Annotated, Any, Final, NotRequired, Required, Union
 from uuid import UUID
 
 import attrs
@@ -48,7 +48,7 @@ _QUALIFIERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")
 
 _NO_DEFAULT: Final = (attrs.NOTHING, dataclasses.MISSING)
 
-Kind: TypeAlias = Any
+type Kind = Any
 """A type annotation, such as `int`, `list[int]` or `int | None`."""
 
 

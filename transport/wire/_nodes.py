@@ -7,9 +7,9 @@ import typing
 from collections.abc import Sequence
 from enum import IntEnum
 from types import NoneType
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
-lazy import msgspec
+import msgspec
 
 from lifecycle._util._struct import Struct
 
@@ -128,7 +128,7 @@ class Union(_Node, eq=False):
         return self.optional is None and any(isinstance(one, Custom) for one in self.members)
 
 
-Node: TypeAlias = Plain | Scalar | Custom | Array | FixedTuple | Map | TypedMap | Record | Alias | Union
+type Node = Plain | Scalar | Custom | Array | FixedTuple | Map | TypedMap | Record | Alias | Union
 
 PLAIN: Final = Plain(Any, Support.BOTH)
 

@@ -1,9 +1,9 @@
 """Tell the checks why a value is being serialized. They run deep inside cached hooks, so this is a context variable."""
 
 from contextvars import ContextVar
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
-Purpose: TypeAlias = Literal["send", "save", "load"]
+Purpose = Literal["send", "save", "load"]
 """Why a value is serialized:
 
 * `send`: It is a message, an argument or a result.

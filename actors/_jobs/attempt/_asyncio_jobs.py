@@ -17,9 +17,8 @@ import trio
 
 from actors import aio
 from actors._workers._handler import BLOCKING_LIMIT, MAX_EXTENSION, MIN_EXTENSION, TIMEOUT, JobHandler, timeout_error
-from actors._workers._process import process_jobs
+from actors._workers._process import Attempt, process_jobs
 from lifecycle._util._background import running
-lazy from actors._workers._process import Attempt
 
 from ._django_connections import with_connections
 

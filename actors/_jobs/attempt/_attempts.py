@@ -1,7 +1,5 @@
 """One attempt at a job, whichever store it came from: decode the arguments, and call the function and hooks."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -14,6 +12,7 @@ import msgspec
 
 from actors._jobs._current import CURRENT, JobAttempt, call_as
 from actors._jobs._info import utc_time
+from actors._jobs.registry._definition import JobDefinition
 from actors._workers._handler import JobHandler
 from actors._workers._process import Attempt
 from lifecycle import leaves
@@ -21,17 +20,15 @@ from lifecycle._util._error_observers import report_caught
 from lifecycle._util._event_loop import ASYNCIO_ON_TRIO
 from lifecycle._util._text import error_text
 from transport.wire._values import UnknownFields
-lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._jobs.registry._origin import OtherFunction
 lazy from actors._jobs.table._values import ClaimedJob
 lazy from actors._workers._base import WorkerRun
 
 from ._django_connections import call_with_connections
 from ._hooked_call import HookedCall
-from ._outcome import decide, follows_signal, is_shutdown_error, may_be_outage
+from ._outcome import Outcome, decide, follows_signal, is_shutdown_error, may_be_outage
 from ._stop_signals import check_handlers, last_stop_signal, program_signalled_at
 lazy from ._asyncio_jobs import AsyncioHandler, await_on_asyncio
-lazy from ._outcome import Outcome
 
 type Call = Callable[[], object] | Exception
 """The function with its arguments, or the reason that they are unreadable, which the attempt then raises."""

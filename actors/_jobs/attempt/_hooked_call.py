@@ -69,8 +69,6 @@ class HookedCall:
             except TimeoutError as error:
                 if not vars(error).get("is_cancellation_"):
                     raise
-                import asyncio
-
                 # It is a `TimeoutError` only for the job's own code. To the hooks, a cancellation is no failure.
                 raise asyncio.CancelledError(str(error)) from error
         return result

@@ -1,23 +1,22 @@
 """What becomes of a job whose attempt has ended. Both engines, child processes and `JobTester` ask `decide`."""
 
-from typing import Final, Literal, TypeAlias
-lazy from random import Random
+from random import Random
+from typing import Final, Literal
 
 from actors._jobs._queues import EnqueueFailed
 from actors._jobs._retry import Retry, is_snooze, retry_delay
-from actors._jobs.table._values import Failure, Settlement
+from actors._jobs.table._values import ClaimedJob, Failure, Settlement
 from actors._model.stopping._refusals import is_refusal_by_shutdown
 from actors._workers._failures import is_listed, is_permanent
 from lifecycle import leaves
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable, printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text, without_callers
 lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._values import ClaimedJob
 lazy from actors._workers._process import Attempt
 
 from ._stop_signals import STOP_WINDOW
 
-Outcome: TypeAlias = Literal["succeeded", "cancelled", "snoozed", "interrupted", "retrying", "failed"]
+type Outcome = Literal["succeeded", "cancelled", "snoozed", "interrupted", "retrying", "failed"]
 """Only the last two use an attempt. A job that was "interrupted" by a stop returns to its queue."""
 
 MAX_TRACEBACK: Final = 8000

@@ -19,30 +19,26 @@ from typing import Final, Never
 
 import trio
 
-from actors._jobs._current import CURRENT, call_as
+from actors._jobs._current import CURRENT, JobAttempt, call_as
 from actors._jobs._retry import is_retry
 from actors._model.core._internals import core_of
-from actors._workers._base import QueueWorkerBase
+from actors._workers._base import QueueWorkerBase, WorkerRun
 from actors._workers._process import Attempt
 from lifecycle._util._background import running
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
-lazy from actors._jobs._current import JobAttempt
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._model.core._context import ActorContext
 lazy from actors._store_context import StoreContext
-lazy from actors._workers._base import WorkerRun
 
-from ._attempts import announcement_for, describe
+from ._attempts import Announcement, Runner, StoredCall, announcement_for, describe
 from ._hooked_call import HOOKED
 from ._last_run import RunRecorder
-from ._outcome import decide, follows_signal, is_shutdown_error, may_be_outage
+from ._outcome import Outcome, decide, follows_signal, is_shutdown_error, may_be_outage
 from ._pause_reports import report_pauses
 from ._stop_signals import STOP_WINDOW, last_stop_signal, program_signalled_at
-lazy from ._attempts import Announcement, Runner, StoredCall
-lazy from ._outcome import Outcome
 
 FINAL: Final = "final, kept as a failed job"
 

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from actors._jobs._current import CURRENT
 from actors._jobs._framework import Framework
-from actors._jobs.attempt._attempts import prepare
+from actors._jobs.attempt._attempts import Announcement, StoredCall, prepare
 from actors._jobs.attempt._django_connections import call_with_connections
 from actors._jobs.attempt._outcome import may_be_outage
 from actors._jobs.attempt._stop_signals import STOP_SIGNALS, last_stop_signal, note_stop_signal, program_signalled_at
@@ -31,7 +31,6 @@ from lifecycle._util._callables import name_of
 from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
-lazy from actors._jobs.attempt._attempts import Announcement, StoredCall
 lazy from actors._jobs.client._route import Route
 lazy from actors._jobs.registry._definition import JobDefinition, Registry
 

@@ -12,14 +12,13 @@ from typing import Any, Final, cast, final
 import trio
 
 from actors._jobs._retry import Retry
-from actors._jobs.attempt._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY, Runner, StoredCall
+from actors._jobs.attempt._attempts import MAX_PASS_DELAY, MIN_PASS_DELAY, Announcement, Call, Runner, StoredCall
 from actors._jobs.attempt._stop_signals import check_handlers
 from actors._jobs.attempt._worker import ANNOUNCE_TIMEOUT
 from actors._workers._handler import JobHandler, timeout_error
 from lifecycle._process._pool import NoWorker
 from lifecycle._util._environment import wall_time
 from lifecycle._util._fresh_context import fresh_context
-lazy from actors._jobs.attempt._attempts import Announcement, Call
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._workers._process import Attempt
 

@@ -3,10 +3,9 @@
 Nothing more is read while the handlers are busy, so a child that logs faster than they write blocks on its socket.
 """
 
-from __future__ import annotations
-
 import logging
 import pickle
+import socket
 import sys
 from base64 import b64decode
 from collections import deque
@@ -15,20 +14,17 @@ from contextvars import Context
 from math import inf
 from traceback import format_exception
 from typing import Any, Final, NamedTuple, cast, final
-lazy import socket
 
 import trio
 
-from actors._jobs._current import CURRENT
+from actors._jobs._current import CURRENT, JobAttempt
 from lifecycle._process._worker import RemoteTraceback
 from lifecycle._util._log_lines import safe_traceback
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format
-lazy from actors._jobs._current import JobAttempt
 
-from ._errors import copy_error
+from ._errors import ErrorReport, copy_error
 from ._log_settings import chain, code_key, handler_key, without
-lazy from ._errors import ErrorReport
 
 MAX_RECORD_BYTES: Final = 32_000_000
 RECEIVE_BYTES: Final = 1 << 16

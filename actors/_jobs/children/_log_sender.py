@@ -20,9 +20,8 @@ from lifecycle._util._text import try_format
 
 from ._errors import report_error
 from ._log_receiver import SentRecord
-from ._log_settings import LoggerSettings, all_loggers, chain, filter_keys, handler_key, without
+from ._log_settings import LoggerSettings, LogSettings, all_loggers, chain, filter_keys, handler_key, without
 from ._log_values import portable_fields
-lazy from ._log_settings import LogSettings
 
 
 @final

@@ -19,10 +19,9 @@ lazy from concurrent.futures import Executor
 import trio
 
 from actors._jobs.table._blocking import cutoff, time_limit
-from actors._jobs.table._control import run_blocking
+from actors._jobs.table._control import JobControl, run_blocking
 lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs.registry._definition import Registry
-lazy from actors._jobs.table._control import JobControl
 lazy from actors._jobs.table._values import NewJob
 lazy from actors.entities._for_app import KeyRange, Row
 
@@ -92,8 +91,6 @@ class _OnAsyncio(Caller):
         return asyncio.get_running_loop().time()
 
     async def sleep(self, seconds: float) -> None:
-        import asyncio
-
         await asyncio.sleep(seconds)
 
     async def limit[T](self, function: Callable[[], Awaitable[T]], seconds: float) -> T:
@@ -140,8 +137,6 @@ class Client(ABC):
         try:
             if trio.lowlevel.in_trio_task():
                 return await trio.to_thread.run_sync(run, abandon_on_cancel=True)
-            import asyncio
-
             return await asyncio.get_running_loop().run_in_executor(self.threads, run)
         finally:
             abandoned.set()

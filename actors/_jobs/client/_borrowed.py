@@ -14,7 +14,7 @@ from math import inf
 from typing import Final, cast, final
 
 from actors._errors import InvalidSetting
-from actors._jobs._queues import EnqueueRetry
+from actors._jobs._queues import EnqueueRetry, JobRequest
 from actors._jobs.table._blocking import close_stores
 from actors._jobs.table._postgres._borrowed import (
     HAS_TABLES,
@@ -30,20 +30,17 @@ from actors._jobs.table._postgres._borrowed import (
 )
 from actors._jobs.table._postgres._encoding import Reader
 from actors._jobs.table._postgres._insert import RECOUNT_FREELY, inserted
-from actors._jobs.table._values import COUNT_EVERY
+from actors._jobs.table._values import COUNT_EVERY, NewJob
 from leases import LeasesError, NotAStore
 from leases._sql.postgres._error_mapping import REPAIR_ADVICE
 from leases._sql.postgres._url import PostgresUrl
 from lifecycle._util._logs import get_logger
-lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs.registry._definition import Registry
 lazy from actors._jobs.table._control import JobControl, JobDetails
 lazy from actors._jobs.table._postgres._control import PostgresControl
-lazy from actors._jobs.table._values import NewJob
 
-from ._base import BLOCKING
+from ._base import BLOCKING, Caller, Client
 from ._drivers import query_for, sqlstate_of
-lazy from ._base import Caller, Client
 
 PAUSE_AFTER_ERROR: Final = 30.0
 """Seconds for which callers do without Tenure's own connection, if they can, after it has failed."""

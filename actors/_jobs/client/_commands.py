@@ -3,26 +3,24 @@
 Each command is a coroutine function of a `JobControl`, which a client runs.
 """
 
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import Any, Final
-lazy from datetime import timedelta
 
 import trio
 
 from actors._errors import InvalidSetting
 from actors._jobs._info import JobFailed, JobInfo, job_info, job_infos, stored_id
-from actors._jobs.table._control import JOB_STATES, START, WHOLE, Position
+from actors._jobs.table._control import JOB_STATES, START, WHOLE, JobControl, JobDetails, JobState, Position
 from actors._jobs.table._values import MAX_PAGE_BYTES
 from leases import LeasesError
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._control import JobControl, JobDetails, JobState
 
-from ._base import CallTimedOut
+from ._base import Caller, CallTimedOut
 from ._holds import release_for_reader
-lazy from ._base import Caller
 lazy from ._route import Route
 
 MAX_LIMIT: Final = 10_000

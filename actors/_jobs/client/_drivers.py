@@ -6,11 +6,11 @@ A query has three `%s`, or any number for Django, and one value. The functions f
 import sys
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from actors._errors import InvalidSetting
 
-Arguments: TypeAlias = tuple[object, ...]
+type Arguments = tuple[object, ...]
 type Query = Callable[[Any, str, Arguments], Awaitable[Any]]
 
 _NUMBERED: Final = "$1", "$2", "$3"

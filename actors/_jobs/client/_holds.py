@@ -33,21 +33,17 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from actors._errors import ActorError
-from actors._jobs._framework import CommitHook, Framework
+from actors._jobs._framework import Block, CommitHook, Framework
 from actors._jobs._info import stored_id
-from actors._jobs._queues import HOLD_TIME, is_held
+from actors._jobs._queues import HOLD_TIME, JobRequest, is_held
 from actors._jobs.table._commit_waits import wait_delay
-from actors._jobs.table._control import Release, run_blocking
+from actors._jobs.table._control import JobControl, JobDetails, Release, run_blocking
 from leases import LeasesError
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import replace
-lazy from actors._jobs._framework import Block
-lazy from actors._jobs._queues import JobRequest
-lazy from actors._jobs.table._control import JobControl, JobDetails
 
-from ._base import BLOCKING
-lazy from ._base import Caller
+from ._base import BLOCKING, Caller
 lazy from ._route import Route
 
 _STEP: Final = 1000

@@ -9,19 +9,16 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from actors._jobs._queues import ENQUEUE_TIMEOUT, EnqueueRetry, needs_table, refusal_on_etcd
-from actors._jobs.table._blocking import blocking_store, close_stores, no_fork
+from actors._jobs._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobRequest, needs_table, refusal_on_etcd
+from actors._jobs.table._blocking import BlockingStore, blocking_store, close_stores, no_fork
 from actors._jobs.table._open import open_job_store
-from actors._jobs.table._values import Inserted
+from actors._jobs.table._values import Inserted, NewJob
 from leases import open_store
 from lifecycle._util._environment import id_random, simulated_environment, wall_time
 from lifecycle._util._parse import backend_of, is_postgres_url
-lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs.registry._definition import Registry
-lazy from actors._jobs.table._blocking import BlockingStore
 lazy from actors._jobs.table._manual import ManualStore
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import NewJob
 lazy from actors.entities._for_app import KeyRange, Row, open_entity_store
 
 from ._base import ON_TRIO, Client, Command
@@ -82,7 +79,7 @@ class OnDemand(Client):
 
     async def scan_states(self, keys: KeyRange) -> list[Row]:
         with no_fork:
-            from actors.entities._for_app import scan_on_demand
+            from actors.entities._for_app import scan_on_demand  # noqa: PLC0415 (under the lock)
 
         return await scan_on_demand(self.url, self._store("Listing entities"), keys)
 
@@ -100,7 +97,7 @@ class _Etcd(OnDemand):
         if is_batch or requests[0].lock:
             raise refusal_on_etcd(requests[0])
         with no_fork:
-            from actors._jobs.etcd._queues import enqueue_in_thread
+            from actors._jobs.etcd._queues import enqueue_in_thread  # noqa: PLC0415 (under the lock)
 
         enqueue_in_thread(self.registry, self.url, requests[0])
         return [requests[0].id]

@@ -10,24 +10,20 @@ from typing import Any, ClassVar, final
 
 from actors._errors import InvalidSetting, SystemStopped
 from actors._jobs._framework import Framework
-from actors._jobs._queues import needs_table
-from actors._jobs._settings import require_url
+from actors._jobs._queues import JobQueues, JobRequest, needs_table
+from actors._jobs._settings import AppSettings, require_url
 from actors._jobs.table._blocking import blocking_store, no_fork
-from actors._jobs.table._control import run_blocking
+from actors._jobs.table._control import JobDetails, run_blocking
 from actors._model.core._current import current_cell
-from actors.aio._bridge import Bridge
+from actors.aio._bridge import Bridge, BridgedRef
 from leases import StoreClosed, StoreError
 from lifecycle._util._environment import PerProcess, simulated_environment
 from lifecycle._util._parse import is_postgres_url
 from lifecycle._util._redact import redact
 lazy from actors import System
-lazy from actors._jobs._queues import JobQueues, JobRequest
-lazy from actors._jobs._settings import AppSettings
 lazy from actors._jobs.registry._definition import Registry
-lazy from actors._jobs.table._control import JobDetails
 lazy from actors._jobs.table._protocol import JobStore
 lazy from actors._jobs.table._values import NewJob
-lazy from actors.aio._bridge import BridgedRef
 lazy from actors.entities import Entities
 lazy from actors.entities._for_app import KeyRange, Row, calling_turn
 
@@ -332,7 +328,7 @@ class Route:
                 )
             blocking_store(url, name, self.registry)  # It checks the URL and the driver, and does not connect.
             with no_fork:
-                from ._borrowed import Inserter
+                from ._borrowed import Inserter  # noqa: PLC0415 (under the lock)
 
             inserter = self._inserter = Inserter(self.registry, url)
         return inserter

@@ -6,18 +6,16 @@ from typing import Final, Never, final
 import msgspec
 import trio
 
-from actors._jobs._queues import EnqueueFailed, JobRequest
+from actors._jobs._queues import EnqueueFailed, JobQueues, JobRequest
 from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
 from lifecycle._util._environment import VIRTUAL_PROCESS
 from lifecycle._util._rate_limited_log import RateLimitedLog
-lazy from actors._jobs._queues import JobQueues
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from leases import Leases
 
-from ._ticks import CHECK_INTERVAL, is_displaced, plan, read_record, record_key, tick_id
-lazy from ._ticks import TickRecord
+from ._ticks import CHECK_INTERVAL, TickRecord, is_displaced, plan, read_record, record_key, tick_id
 
 LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0

@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from math import inf
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -24,7 +24,7 @@ from lifecycle._util._struct import Struct
 lazy from leases import CoordinationStore, KeyValue
 lazy from lifecycle import Cron
 
-Span: TypeAlias = tuple[float, float]
+Span = tuple[float, float]
 """The times after the first number, up to and including the second, in seconds since the epoch."""
 
 FORMAT: Final = 1

@@ -5,14 +5,13 @@ from contextlib import suppress
 from math import inf
 from typing import Final, final
 
-from actors.mq import ConsumerPresent, FailedMessage, NoMessage
+from actors.mq import ChannelSnapshot, ConsumerPresent, FailedMessage, NoMessage
 from actors.mq._job_queues._admin import channel_letters, purge_channel, redrive_channel
 from actors.mq._job_queues._conversion import ID_HEADER
 from actors.mq._open import borrowing
 from actors.mq._payload._codec import SECRET_HEADER
 from actors.mq._stats._inspector import ChannelInspector
 lazy from actors._store_context import StoreContext
-lazy from actors.mq import ChannelSnapshot
 
 from ._values import FIRST_LETTER, ChannelCounts, Letter, LettersInUse
 

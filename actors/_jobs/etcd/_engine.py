@@ -4,14 +4,12 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing, asynccontextmanager
 from typing import final
 
-from actors._jobs._queues import needs_table
-from actors.mq import ChannelSettings, open_channels
+from actors._jobs._queues import JobRequest, needs_table
+from actors.mq import ChannelClient, ChannelSettings, open_channels
 lazy from actors import System
-lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs.attempt._attempts import Runner
 lazy from actors._jobs.registry._definition import JobDefinition, Registry
 lazy from actors._store_context import StoreContext
-lazy from actors.mq import ChannelClient
 lazy from leases import CoordinationStore
 
 from ._queues import ChannelQueues, channel_options, put_job

@@ -22,18 +22,22 @@ from actors._jobs._queues import (
     ENQUEUE_TIMEOUT,
     EnqueueRetry,
     JobQueues,
+    JobRequest,
     failover_time,
     refusal_on_etcd,
 )
-from actors._jobs.registry._definition import CRON_PREFIX
+from actors._jobs.registry._definition import CRON_PREFIX, JobDefinition, Registry
 from actors._store_retry import StoreRetry
 from actors.aio._bridge import Bridge
 from actors.mq import (
+    ChannelClient,
     ChannelError,
     ChannelNotFound,
+    ChannelOptions,
     ChannelSettings,
     ClientClosed,
     PayloadDamaged,
+    Producer,
     PutInterrupted,
     open_channels,
 )
@@ -43,10 +47,7 @@ from leases import LeasesError, StoreUnavailable
 from lifecycle._util._environment import id_random
 from lifecycle._util._fork import hold_during_fork
 from lifecycle._util._logs import get_logger
-lazy from actors._jobs._queues import JobRequest
-lazy from actors._jobs.registry._definition import JobDefinition, Registry
 lazy from actors._store_context import StoreContext
-lazy from actors.mq import ChannelClient, ChannelOptions, Producer
 
 IDLE_TIMEOUT: Final = 60.0
 _POLL_INTERVAL: Final = 0.05

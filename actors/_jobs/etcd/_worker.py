@@ -5,21 +5,19 @@ from typing import ClassVar, Final, final
 
 import trio
 
-from actors._jobs.attempt._attempts import StoredCall, flag_cancelled, leave_for_another, still_running
+from actors._jobs.attempt._attempts import Call, Runner, StoredCall, flag_cancelled, leave_for_another, still_running
 from actors._jobs.attempt._outcome import delay_after
 from actors._jobs.attempt._worker import AttemptWorker, worker_died
 from actors._jobs.registry._origin import Origins, OtherFunction
-from actors.mq import ChannelNotFound, Message
+from actors.mq import ChannelClient, ChannelNotFound, Message
 from actors.mq._job_queues._conversion import ID_HEADER, ORIGIN_HEADER, TIME_HEADER, TRACE_HEADER
 from actors.mq._worker import ChannelWorker
 from lifecycle._util._background import running
 from transport.wire._values import UnknownFields
-lazy from actors._jobs.attempt._attempts import Call, Runner
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._store_retry import StoreRetry
 lazy from actors._workers._base import WorkerRun
 lazy from actors._workers._process import Attempt
-lazy from actors.mq import ChannelClient
 
 from ._queues import arguments_in, channel_options
 

@@ -1,7 +1,5 @@
 """Find, retry, discard, cancel and pause single jobs of an app, run a schedule now, and say why a job waits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import floor
 from typing import Literal, NamedTuple, final
@@ -12,12 +10,10 @@ from actors._jobs._info import stored_id
 from actors._jobs._queues import HOLD_TIME, JobRequest, is_held, needs_table
 from actors._jobs.cron._ticks import missed_tick, read_record, tick_id
 from actors._jobs.etcd._values import LettersInUse
-from actors._jobs.registry._definition import DEFAULT_CAPACITY
-from actors._jobs.table._control import WHOLE
+from actors._jobs.registry._definition import DEFAULT_CAPACITY, JobDefinition
+from actors._jobs.table._control import WHOLE, Action, JobControl, JobDetails, JobState, QueueOverview
 from actors._jobs.table._values import NewJob, QueueDeclaration, State
 lazy from actors._jobs.attempt._pause_reports import PauseReports
-lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._control import Action, JobControl, JobDetails, JobState, QueueOverview
 
 from ._selection import STATES_FOR, JobSelection
 from ._view import JobView, Reason

@@ -7,10 +7,9 @@ from typing import Final, final
 import trio
 
 from actors._jobs.table._control import JOB_STATES
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._logs import get_logger
-lazy from lifecycle._metrics._collector import Sample
 
 lazy from ._status import JobMonitor, JobStatus
 

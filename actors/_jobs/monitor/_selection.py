@@ -20,10 +20,9 @@ import trio
 
 from actors._jobs._queues import is_held
 from actors._jobs.etcd._values import FIRST_LETTER, Letter, LettersInUse
-from actors._jobs.table._control import OLDEST, START, UNFINISHED_STATES, WHOLE, JobDetails, Position
+from actors._jobs.table._control import OLDEST, START, UNFINISHED_STATES, WHOLE, Action, JobDetails, JobState, Position
 from actors._jobs.table._transfers import finish_import
 from lifecycle._util._struct import Struct, replace
-lazy from actors._jobs.table._control import Action, JobState
 
 from ._view import LISTED_BYTES, JobView, Search
 lazy from ._browser import JobBrowser

@@ -3,8 +3,6 @@
 The dashboard and `tenure jobs` are both built on this. It needs no running app.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Mapping
 from math import inf
@@ -12,21 +10,25 @@ from typing import final
 
 import attrs
 
-from actors._jobs.attempt._last_run import read_runs
+from actors._jobs.attempt._last_run import RunRecord, read_runs
 from actors._jobs.attempt._pause_reports import PauseReports, read_pauses
-from actors._jobs.cron._ticks import MAX_LATENESS, first_open_tick, missed_tick, read_records, tick_id, zone_name
+from actors._jobs.cron._ticks import (
+    MAX_LATENESS,
+    TickRecord,
+    first_open_tick,
+    missed_tick,
+    read_records,
+    tick_id,
+    zone_name,
+)
 from actors._jobs.etcd._names import channel_ids
 from actors._jobs.etcd._values import ChannelCounts
-from actors._jobs.registry._definition import CRON_PREFIX, ENTITY_PREFIX
-from actors._jobs.table._control import JOB_STATES, START
+from actors._jobs.registry._definition import CRON_PREFIX, ENTITY_PREFIX, JobDefinition
+from actors._jobs.table._control import JOB_STATES, START, JobState, QueueOverview
 from actors._jobs.table._open import open_job_store
 from lifecycle._metrics._histogram import Durations
 lazy from actors._jobs._store import AppStore
-lazy from actors._jobs.attempt._last_run import RunRecord
-lazy from actors._jobs.cron._ticks import TickRecord
 lazy from actors._jobs.etcd._adapter import ChannelJobs
-lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._control import JobState, QueueOverview
 lazy from actors._jobs.table._protocol import JobStore
 lazy from actors._jobs.table._values import QueueRecord
 

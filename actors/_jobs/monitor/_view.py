@@ -15,8 +15,8 @@ from unicodedata import normalize
 import attrs
 
 from actors._jobs._info import shown_argument, stored_arguments, stored_id
-from actors._jobs.registry._definition import SECRET_RESULT
-from actors._jobs.table._control import UNFINISHED_STATES, JobDetails
+from actors._jobs.registry._definition import SECRET_RESULT, JobDefinition
+from actors._jobs.table._control import UNFINISHED_STATES, JobDetails, JobState
 from actors._jobs.table._ends import Recipient
 from actors._jobs.table._values import MAX_ATTEMPT_RECORDS, AttemptRecord
 from lifecycle._util._plain_values import plain
@@ -24,8 +24,6 @@ from lifecycle._util._struct import replace
 from lifecycle._util._text import printable
 from transport.wire._values import MASK
 lazy from actors._jobs.etcd._values import Letter
-lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._control import JobState
 
 LISTED_BYTES: Final = 8192
 """A listing reads this much of each job's arguments."""

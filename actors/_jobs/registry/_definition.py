@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import cached_property, partial
 from inspect import isawaitable
 from types import GenericAlias
-from typing import Any, Final, Literal, TypeAlias, final
+from typing import Any, Final, Literal, final
 
 import attrs
 
@@ -34,7 +34,7 @@ from ._hooks import Hooks
 from ._origin import origin_of
 from ._rate_limit import ACCEPTED_FORMS, start_gap
 
-Loop: TypeAlias = Literal["trio", "asyncio"]
+type Loop = Literal["trio", "asyncio"]
 
 CRON_PREFIX: Final = "cron:"
 """A schedule's queue has other limits than a job's, so a function that changes between the two needs a new one."""

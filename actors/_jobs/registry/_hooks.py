@@ -14,11 +14,10 @@ from typing import Any, Final, final
 import msgspec
 
 from actors._errors import InvalidSetting
-from actors._model.telemetry._tracing import TracedJob, TracedMessage
+from actors._model.telemetry._tracing import TracedJob, TracedMessage, Tracer
 from lifecycle._util._callables import call_target, layers, name_of, own_signature
 from lifecycle._util._logs import get_logger
 lazy from actors._jobs._current import JobAttempt
-lazy from actors._model.telemetry._tracing import Tracer
 lazy from actors.tracing import OpenTelemetryTracer
 
 lazy from ._definition import Loop

@@ -5,15 +5,15 @@ import different modules can. Each call therefore records its *origin*: `MODULE`
 has another name than the job.
 """
 
+import ast
 import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from importlib.machinery import PathFinder
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, final
-lazy import ast
-lazy from importlib.machinery import PathFinder
-lazy from importlib.util import find_spec
 
 from lifecycle._util._callables import call_target
 from lifecycle._util._logs import get_logger

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import starmap
 from math import inf, nextafter
 from operator import methodcaller
-from typing import Final, Literal, NamedTuple, Protocol, TypeAlias, cast, get_args
+from typing import Final, Literal, NamedTuple, Protocol, cast, get_args
 
 from lifecycle._util._struct import Struct, replace
 
@@ -16,14 +16,14 @@ from ._values import AttemptRecord, State, StoredJob, WorkerRecord
 
 _start: Final = methodcaller("send", None)
 
-JobState: TypeAlias = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
+JobState = Literal["waiting", "scheduled", "retrying", "running", "succeeded", "failed", "cancelled"]
 """The state of a stored job; see `JobInfo.state`."""
 JOB_STATES: Final[tuple[JobState, ...]] = get_args(JobState)
 UNFINISHED_STATES: Final = JOB_STATES[:4]
 STATES_WITH_WORKER: Final = ("running", "succeeded")
 """The states in which the last attempt of a job has not failed, so that it is not among the stored attempts."""
 
-Action: TypeAlias = Literal["retry", "discard", "cancel"]
+type Action = Literal["retry", "discard", "cancel"]
 
 WHOLE: Final = 2**31 - 1
 """The `prefix` that reads all arguments."""

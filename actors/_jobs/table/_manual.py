@@ -12,10 +12,9 @@ from ._sqlite import _admin, _claims, _insert, _workers
 from ._sqlite._schema import READY, SCHEDULED
 from ._sqlite._store import SqliteJobStore
 from ._sqlite._transaction import BEAT_INTERVAL, Executor, JobTransaction
-from ._values import State, WorkerDeclaration
+from ._values import ClaimedJob, Inserted, NewJob, Settlement, State, StoredJob, WorkerDeclaration
 lazy from ._control import JobControl
 lazy from ._protocol import JobStore
-lazy from ._values import ClaimedJob, Inserted, NewJob, Settlement, StoredJob
 
 _WORKER: Final = WorkerDeclaration(1, "test", (), 1)
 _EPOCH: Final = 1

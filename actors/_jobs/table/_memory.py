@@ -13,17 +13,15 @@ import trio
 
 from leases import ServerError
 from leases._sql.sqlite._in_memory import MemoryDatabase
-from leases.memory._network import SimulatedRequest
+from leases.memory._network import SimulatedNetwork, SimulatedRequest
 from lifecycle._util._wall_clock import WallClock
-lazy from leases.memory._network import SimulatedNetwork
 lazy from lifecycle._util._environment import StoreConnection
 
 from ._sqlite._schema import create_tables
 from ._sqlite._store import SqliteJobStore
-from ._sqlite._transaction import Executor, JobTransaction
+from ._sqlite._transaction import Executor, JobTransaction, Presence
 lazy from ._ends import EndMessage
 lazy from ._protocol import JobStore
-lazy from ._sqlite._transaction import Presence
 
 _DAY: Final = 86400.0
 

@@ -3,7 +3,10 @@
 from leases._store._database import MemoryDatabase, PostgresDatabase, SqliteDatabase, database_of
 lazy from leases import CoordinationStore
 
+lazy from ._memory import open_memory_jobs
+lazy from ._postgres._store import open_jobs
 lazy from ._protocol import JobStore
+lazy from ._sqlite._file import open_file_jobs
 
 
 def can_have_job_table(store: CoordinationStore) -> bool:
@@ -18,16 +21,10 @@ async def open_job_store(store: CoordinationStore, app: str, *, create: bool = T
     """
     match database_of(store):
         case PostgresDatabase(session):
-            from ._postgres._store import open_jobs
-
             return await open_jobs(session, app, create=create)
         case SqliteDatabase(file, path):
-            from ._sqlite._file import open_file_jobs
-
             return await open_file_jobs(file, path, app, create=create)
         case MemoryDatabase(network, connection):
-            from ._memory import open_memory_jobs
-
             return await open_memory_jobs(network, connection, app, create=create)
         case None:
             return None

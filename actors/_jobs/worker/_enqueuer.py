@@ -4,8 +4,6 @@ Concurrent callers share one INSERT, which one of them sends, so a lone caller n
 cancelled, another sends the rest again. Repeating an insert is harmless, because a job's id exists only once.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
@@ -14,14 +12,12 @@ from typing import Final, final
 import attrs
 import trio
 
-from actors._jobs._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues
+from actors._jobs._queues import ENQUEUE_TIMEOUT, EnqueueRetry, JobQueues, JobRequest
 from actors._jobs.table._open import open_job_store
-from actors._jobs.table._values import Inserted, QueueDeclaration
+from actors._jobs.table._values import Inserted, NewJob, QueueDeclaration
 from leases import LeasesError
-lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs.registry._definition import JobDefinition, Registry
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import NewJob
 lazy from actors._store_context import StoreContext
 
 from ._metrics import Counters

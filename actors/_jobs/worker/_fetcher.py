@@ -24,7 +24,7 @@ from typing import Final, Never, final
 import trio
 
 from actors._jobs.attempt._attempts import flag_cancelled
-from actors._jobs.table._values import PACE_SLACK, Settlement
+from actors._jobs.table._values import PACE_SLACK, ClaimedJob, Settlement
 from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from actors._workers._process import Attempt, process_jobs
@@ -33,15 +33,13 @@ from lifecycle._util._background import running
 from lifecycle._util._struct import replace
 lazy from actors import System
 lazy from actors._jobs.table._protocol import WorkerSession
-lazy from actors._jobs.table._values import ClaimedJob
 lazy from actors._store_context import StoreContext
 
 from ._cancellations import CANCEL_POLL, Cancellations
 from ._rate_waits import RateWaits
-from ._slots import Claim, allot
+from ._slots import Claim, Slots, Threads, allot
 from ._wait_log import DECLINED, STOPPING, STORE_ERROR, WaitLog
 lazy from ._metrics import Counters
-lazy from ._slots import Slots, Threads
 
 # All in seconds.
 SETTLE_DELAY: Final = 0.025

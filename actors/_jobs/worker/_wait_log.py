@@ -10,8 +10,7 @@ from typing import Final, final
 
 from lifecycle._util._logs import get_logger
 
-from ._slots import allot
-lazy from ._slots import Slots, Threads
+from ._slots import Slots, Threads, allot
 
 STOPPING: Final = "the process is stopping"
 STORE_ERROR: Final = "a call to the store has failed, and the process waits before it tries again"

@@ -11,6 +11,7 @@ from typing import Final, Never, final
 import trio
 
 from actors._jobs.attempt._attempts import (
+    Runner,
     StoredCall,
     flag_cancelled,
     leave_for_another,
@@ -27,7 +28,6 @@ from actors._workers._process import RUNS_ISOLATED, Attempt
 from lifecycle._util._fresh_context import template_context
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
-lazy from actors._jobs.attempt._attempts import Runner
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._store_context import StoreContext
 lazy from actors._workers._base import WorkerRun

@@ -43,39 +43,51 @@ from typing import Any, Protocol
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._errors import CATCH_STOPPED, ActorStopped, MessageRefused, WrongThread
-from actors._model.mailbox._envelopes import NO_ITEM, SystemEnvelope, is_abandoned, is_loss, needs_processing, uncharge
+from actors._errors import CATCH_STOPPED, ActorStopped, MessageRefused, Progress, WrongThread
+from actors._model.mailbox._envelopes import (
+    NO_ITEM,
+    MessageEnvelope,
+    SystemEnvelope,
+    is_abandoned,
+    is_loss,
+    needs_processing,
+    uncharge,
+)
 from actors._model.mailbox._queue import NO_HANDLERS, MessageQueue
 from actors._model.stopping._losses import causes_of, has_stopped_too_early, is_repeat, note_dropped, note_late
 from actors._model.stopping._progress import limit_start
 from lifecycle._tasks._task import TaskRecord
 from lifecycle._util._error_observers import report_caught
-lazy from actors._errors import Progress
 lazy from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from actors._model.mailbox._settings import Mailbox
 lazy from actors._model.mailbox._traced import TracedMessageQueue
 lazy from actors._model.stopping._needs import Delegates, Needs
 lazy from actors._model.supervision._supervisor import Supervisor
 lazy from lifecycle import StopMode, TaskGroup, TaskKind
 
-from ._cell_state import STOP_SEVERITY, TRANSITIONS
-from ._message import Exit
-from ._recovery import decide, note_if_lost_in_crash, work_interrupted
+from ._cell_state import (
+    STOP_SEVERITY,
+    TRANSITIONS,
+    InstanceState,
+    LoopSignal,
+    Runner,
+    State as State,
+    StopOrigin,
+    SupervisionState,
+)
+from ._message import DeadReason, Exit
+from ._recovery import Recovery, decide, note_if_lost_in_crash, work_interrupted
 from ._ref import Ref
 from ._waits import RESUME
 lazy from ._actor import Actor
 lazy from ._body import Body
-lazy from ._cell_state import InstanceState, LoopSignal, Runner, State as State, StopOrigin, SupervisionState
 lazy from ._child_supervisor import ChildSupervisor
 lazy from ._context import ActorContext
 lazy from ._deadlock import BlockingWaits
 lazy from ._deferred import DeferredMessages
 lazy from ._dispatch import Behaviors
 lazy from ._links import Links
-lazy from ._message import DeadReason
 lazy from ._namespace import ChildNamespace
-lazy from ._recovery import Recovery
 lazy from ._reply import Ask
 lazy from ._resources import Resources
 lazy from ._system_core import SystemCore

@@ -11,32 +11,29 @@ import trio
 
 from actors._errors import ActorStopped
 from actors._model.mailbox._envelopes import INLINE
-from lifecycle import ServiceContext
+from lifecycle import ServiceContext, TaskHandle
 from lifecycle._tasks._task import CancellableTask
 from lifecycle._util._callables import check_synchronous, name_of
 from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
-lazy from lifecycle import DedicatedThread, TaskHandle, ThreadStop
+lazy from lifecycle import DedicatedThread, ThreadStop
 
 from ._background import run_task, thread_raised
 from ._deferred import deferred_of, sender_of
 from ._dispatch import become, unbecome
 from ._links import links_of
-from ._namespace import children_of
+from ._namespace import ChildNamespace, children_of
 from ._recovery import cleanup_timed_out
-from ._ref import checked_cell_of
+from ._ref import AnyRef, Ref, checked_cell_of
 from ._resources import enter
 from ._spawner import Spawner
-from ._timers import Repetition
+from ._timers import Mode, Repetition, Timer
 lazy from ._actor import Actor
 lazy from ._cell import Cell
 lazy from ._logs import ActorLog
 lazy from ._message import Request, Terminated
-lazy from ._namespace import ChildNamespace
-lazy from ._ref import AnyRef, Ref
 lazy from ._reply import DeferredReply
 lazy from ._system import System
-lazy from ._timers import Mode, Timer
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

@@ -9,9 +9,8 @@ from lifecycle._util._logs import get_logger
 
 from ._internals import cell_of, queue_of
 from ._links import links_of
-from ._message import DeadLetter
+from ._message import DeadLetter, DeadReason
 lazy from ._cell import Cell
-lazy from ._message import DeadReason
 lazy from ._ref import Ref
 
 MAX_RECENT = 100

@@ -24,8 +24,8 @@ may be the end of one.
 from collections.abc import Callable, Collection, Generator, Iterable
 from typing import Self, final
 
+import trio
 from trio.lowlevel import current_task
-lazy import trio
 
 from actors._errors import AskCycle
 from lifecycle._util._context_manager import contextmanager

@@ -16,13 +16,13 @@ from actors._model.mailbox._envelopes import (
     INLINE,
     NO_ITEM,
     BudgetedEnvelope,
+    MessageEnvelope,
     SystemEnvelope,
     is_abandoned,
     is_loss,
     marked,
     uncharge,
 )
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._current import CURRENT
 from ._reply import FAILED_BY_HANDLER, Ask, DeferredReply, UnawaitedRequest

@@ -9,9 +9,8 @@ from functools import partial
 from typing import Any, final
 
 from actors._errors import InvalidSetting
-from actors._model.mailbox._envelopes import uncharge
+from actors._model.mailbox._envelopes import MessageEnvelope, uncharge
 from actors._model.mailbox._queue import NO_HANDLERS, NONE_INLINE
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 lazy from ._actor import Actor
 lazy from ._cell import Cell

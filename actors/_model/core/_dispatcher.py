@@ -45,8 +45,7 @@ from threading import get_ident
 from typing import Final, final
 
 import trio
-from trio.lowlevel import Abort, checkpoint, enable_ki_protection, reschedule
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Abort, Task, checkpoint, enable_ki_protection, reschedule
 
 lazy from actors._model.mailbox._queue import MessageQueue
 
@@ -55,7 +54,7 @@ from ._waits import RESUME, prepare_wait, wait_again
 lazy from ._loop import TimeSlice
 lazy from ._reply import Ask
 
-_QUEUED: Final = object()
+_QUEUED = sentinel("_QUEUED")
 """The `custom_sleep_data` of a task in the queue, unless `has_backlog` has replaced it with its mailbox."""
 
 SMALL_MAILBOX: Final = 8

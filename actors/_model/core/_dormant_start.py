@@ -9,8 +9,7 @@ import weakref
 from contextvars import copy_context
 from typing import Any, Final
 
-from trio.lowlevel import enable_ki_protection
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task, enable_ki_protection
 
 from actors._model.mailbox._settings import Mailbox
 from actors._model.telemetry._tracing import clear_trace_context

@@ -11,8 +11,7 @@ is not the cell for `is`, cannot be hashed and can expire.
 import weakref
 from typing import Any, final
 
-from actors._model.mailbox._queue import NO_HANDLERS
-lazy from actors._model.mailbox._queue import MessageQueue
+from actors._model.mailbox._queue import NO_HANDLERS, MessageQueue
 
 from ._cell import Cell, create_mailbox
 from ._current import CURRENT

@@ -1,7 +1,5 @@
 """The `@handles` decorator and the dispatch tables built from it."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Coroutine
 from functools import partial, partialmethod
@@ -15,13 +13,11 @@ from actors._errors import ActorError, HandlerMissing
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async_def, is_lambda, layers, resolved, wraps_async
 
-from ._message import is_shielded
+from ._message import Asked, is_shielded
 from ._methods._decorator import Method
 from ._methods._handlers import check_has_methods, method_handlers
 from ._methods._ref_errors import HANDLES_MARK
-from ._raises import catching_async, catching_sync, check_raises, declare
-lazy from ._message import Asked
-lazy from ._raises import ErrorClasses
+from ._raises import ErrorClasses, catching_async, catching_sync, check_raises, declare
 lazy from ._reply import DeferredReply
 
 COROUTINE: Any = CoroutineType

@@ -7,22 +7,20 @@ import trio
 from trio.lowlevel import checkpoint, current_task
 
 from actors._errors import NoReply, NotCurrentMessage, already_replied
-from actors._model.mailbox._envelopes import BudgetedEnvelope, uncharge
+from actors._model.mailbox._envelopes import BudgetedEnvelope, MessageEnvelope, uncharge
 from lifecycle._util._callables import resolved
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._blocking import blocks_messages, wait_before_message
 from ._deferred import deferred_of
 from ._dispatch import bind
 from ._loop import serve, wait_for_kill
 from ._open_scopes import ScopeGuard, open_nurseries
-from ._reply import DeferredReply
+from ._reply import Ask, DeferredReply
 from ._waits import prepare_wait, wait_again
 lazy from ._actor import Actor
 lazy from ._cell import Cell
 lazy from ._context import ActorContext
 lazy from ._message import Asked, Request
-lazy from ._reply import Ask
 
 M_co = TypeVar("M_co", covariant=True)
 

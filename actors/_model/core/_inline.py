@@ -32,18 +32,17 @@ Rejected:
 
 from collections.abc import Callable
 from math import inf
-from typing import Any, Final
+from typing import Any
 
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task
 
 from actors._errors import ActorCrashed
-from actors._model.mailbox._envelopes import INLINE
+from actors._model.mailbox._envelopes import INLINE, MessageEnvelope
 from actors._model.mailbox._queue import NO_HANDLERS
 from lifecycle import ContractViolation
 from lifecycle._util._callables import refuse_coroutine
 from lifecycle._util._error_observers import report_caught, report_received
 from lifecycle._util._exceptions import with_ordinary_errors
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._current import current_cell
 from ._handlers import COROUTINE, PLAIN_HANDLER
@@ -54,7 +53,7 @@ lazy from ._loop import TimeSlice
 lazy from ._message import Asked
 lazy from ._ref import Ref
 
-PENDING: Final = object()
+PENDING = sentinel("PENDING")
 """Returned instead of a reply if the message was stashed, deferred or failed."""
 
 

@@ -39,16 +39,13 @@ from time import perf_counter
 from typing import Literal, final
 
 import trio
-from trio.lowlevel import RunVar, checkpoint, current_clock, current_task
-lazy from outcome import Outcome
-lazy from trio.lowlevel import Task
+from outcome import Outcome
+from trio.lowlevel import RunVar, Task, checkpoint, current_clock, current_task
 
-from actors._model.mailbox._envelopes import NO_ITEM
-from actors._model.mailbox._queue import NO_HANDLERS
+from actors._model.mailbox._envelopes import NO_ITEM, MessageEnvelope
+from actors._model.mailbox._queue import NO_HANDLERS, MessageQueue
 from actors._model.mailbox._wakeups import DelayedWakeups
 from lifecycle._util._callables import refuse_coroutine
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
-lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._blocking import wait_before_message
 from ._dispatch import adopt_subclass, dispatch_inline

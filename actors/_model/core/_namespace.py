@@ -3,7 +3,7 @@
 from threading import get_ident
 from typing import final
 
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task
 
 from actors._errors import NameInvalid, NameTaken, SystemStopped, WrongThread
 from lifecycle import GroupClosed, GroupPoisoned, TaskGroup

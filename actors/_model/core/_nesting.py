@@ -15,9 +15,9 @@ from typing import final
 import trio
 
 from actors._errors import ActorStopped, SystemStopped
-from lifecycle import leaves
+from lifecycle import ShutdownDeadline, leaves
 from lifecycle._runtime._block import enclosing_block
-lazy from lifecycle import ServiceContext, ShutdownDeadline
+lazy from lifecycle import ServiceContext
 
 from ._current import current_cell
 from ._system_resources import entering_holder

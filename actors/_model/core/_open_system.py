@@ -8,7 +8,7 @@ from typing import Literal, Self, final
 
 import trio
 
-from lifecycle import RuntimeConfig, open_runtime
+from lifecycle import RuntimeConfig, ServiceContext, open_runtime
 from lifecycle._runtime._block import mark_managed
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_interrupted, report_received
@@ -16,7 +16,6 @@ from lifecycle._util._event_loop import require_trio
 from lifecycle._util._exceptions import interrupted_exit, split_cancelled
 from lifecycle._util._logs import get_logger
 lazy from actors._model.telemetry._tracing import Tracer
-lazy from lifecycle import ServiceContext
 
 from ._nesting import Nesting, is_refused_call
 from ._system_core import SystemCore

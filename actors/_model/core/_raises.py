@@ -8,7 +8,7 @@ transaction still rolls back, and a direct call such as `super().get(msg)` raise
 import logging
 from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 from weakref import WeakKeyDictionary
 
 from lifecycle._util._error_observers import report_caught
@@ -20,7 +20,7 @@ from ._deferred import deferred_of
 lazy from ._actor import Actor
 lazy from ._cell import Cell
 
-ErrorClasses: TypeAlias = tuple[type[Exception], ...]
+type ErrorClasses = tuple[type[Exception], ...]
 
 _DECLARED: Final[WeakKeyDictionary[type[object], ErrorClasses]] = WeakKeyDictionary()
 """What any handler in this process has declared, by message class. The ref of a remote actor has no handler table."""

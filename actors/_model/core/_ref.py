@@ -21,7 +21,7 @@ Rejected:
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, NoReturn, Self, TypeVar, cast
 
 from trio.lowlevel import cancel_shielded_checkpoint, checkpoint, checkpoint_if_cancelled, current_task
 
@@ -43,6 +43,7 @@ from ._open_scopes import INNERMOST_SCOPE, uncancelled_task
 from ._reply import Ask, check_timeout, raise_timeout
 lazy from ._cell import Cell
 lazy from ._message import Asked, Exit
+lazy from ._trace_hooks import ask_traced
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -284,8 +285,6 @@ class Ref(Generic[M_contra]):
         try:
             if (tracer := cell.system.tracer) is None:
                 return await self._offer_and_wait(ask)
-            from ._trace_hooks import ask_traced
-
             return await ask_traced(tracer, ask, self._offer_and_wait(ask))
         finally:
             if blocks_asker:
@@ -385,5 +384,5 @@ def checked_cell_of(ref: object, what: str) -> Cell:
     raise TypeError(f"{what} requires the Ref of an actor or a pool (got {type(ref).__qualname__}).{hint}")
 
 
-AnyRef: TypeAlias = Ref[Never]
+AnyRef = Ref[Never]
 """A ref to any actor. It can be compared, watched, stopped or listed in `needs`, but not sent messages."""

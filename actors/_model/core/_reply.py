@@ -7,9 +7,9 @@ nor a timer per request; see `AskTimeouts`.
 
 from collections import deque
 from collections.abc import Callable
+from datetime import timedelta
 from math import inf
-from typing import Any, Final, NoReturn, final
-lazy from datetime import timedelta
+from typing import Any, NoReturn, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -21,11 +21,10 @@ from lifecycle._util._validation import is_number
 lazy from actors._model.telemetry._tracing import TracedMessage
 
 from ._deadline import deadline_of, record_deadline
-from ._timer_queue import TimerQueue
+from ._timer_queue import TimerEntry, TimerQueue
 lazy from ._cell import Cell
-lazy from ._timer_queue import TimerEntry
 
-FAILED_BY_HANDLER: Final = object()
+FAILED_BY_HANDLER = sentinel("FAILED_BY_HANDLER")
 """The `value` of an ask that a declared exception has failed. A task may still hold its `DeferredReply`, and cannot
 know that, so its reply must not crash the actor as a second reply."""
 

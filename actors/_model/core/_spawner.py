@@ -21,14 +21,13 @@ lazy from actors._model.supervision._handle import Supervision, check_actor_type
 lazy from actors._model.supervision._policy import RestartKind, Strategy, one_for_one
 lazy from actors._model.supervision._supervisor import Supervisor
 
-from ._actor import is_actor
+from ._actor import Actor, is_actor
 from ._body import body_of
 from ._dormant_start import note_dormant, start_dormant
 from ._internals import cell_of
 from ._keywords import keyword_error
 from ._open_scopes import uncancelled_task
 from ._start import await_ready, start_cell
-lazy from ._actor import Actor
 lazy from ._inbox import Inbox
 lazy from ._namespace import ChildNamespace
 lazy from ._ref import AnyRef, Ref

@@ -27,11 +27,10 @@ from ._cell import Cell
 from ._current import CURRENT
 from ._deadlock import TrackedWait
 from ._links import links_of
-from ._ref import checked_cell_of
+from ._ref import AnyRef, checked_cell_of
 from ._runner._task import start_task
 lazy from ._child_supervisor import ChildSupervisor
 lazy from ._namespace import ChildNamespace
-lazy from ._ref import AnyRef
 
 
 def start_cell(

@@ -15,7 +15,7 @@ import trio
 from actors._errors import ActorError, ActorStopped, RestartLimitExceeded, SystemStopped, WrongThread
 from actors._model.stopping._losses import WAIT_FIRST, note_crash
 from actors._model.stopping._shutdown import Shutdown
-from lifecycle import OperationalError, leaves
+from lifecycle import OperationalError, ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup, leaves
 from lifecycle._runtime._block import Block
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._environment import new_random, seeded_process
@@ -26,17 +26,16 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 from lifecycle._util._repeated_tracebacks import RepeatedTracebacks
 from lifecycle._util._text import counted
 lazy from actors._model.telemetry._tracing import Tracer
-lazy from lifecycle import ServiceContext, ShutdownDeadline, ShutdownReport, StopMode, TaskGroup
 lazy from lifecycle._lanes._call import Call
 
-from ._blocking import owner_of_call
+from ._blocking import BlockingCall, owner_of_call
 from ._body import accepted_types
 from ._cell_state import STOP_SEVERITY
 from ._context import ActorContext
 from ._dead_letters import DeadLetters
 from ._deadline import can_read_deadlines
 from ._loop import TimeSlice
-from ._message import ControlTypes
+from ._message import ControlTypes, Exit
 from ._namespace import ChildNamespace
 from ._reply import CancellationQueue
 from ._runner._dormant import DormantActors
@@ -44,10 +43,8 @@ from ._slow_start import SlowStarts
 from ._system import System
 from ._system_resources import SystemResources
 from ._timers import Timers
-lazy from ._blocking import BlockingCall
 lazy from ._cell import Cell
 lazy from ._inspection import ActorStats
-lazy from ._message import Exit
 lazy from ._nesting import Nesting
 
 _log = get_logger("tenure.actors")

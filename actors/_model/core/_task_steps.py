@@ -19,8 +19,7 @@ from traceback import walk_stack
 from typing import Any, Final, final
 
 import outcome
-from trio.lowlevel import enable_ki_protection
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task, enable_ki_protection
 
 from lifecycle._util._frames import caller_frame
 from lifecycle._util._trio_internals import find_internal, unsupported_error

@@ -16,9 +16,8 @@ lazy from actors._model.mailbox._blocked_sends import BlockedSend
 from ._message import is_control
 from ._recovery import task_failed
 from ._reply import AskTimeouts
-from ._timer_queue import TimerQueue, check_delay, check_period, fixed_rate
+from ._timer_queue import TimerEntry, TimerQueue, check_delay, check_period, fixed_rate
 lazy from ._cell import Cell
-lazy from ._timer_queue import TimerEntry
 
 MAX_TIMERS = 10_000
 """The maximum number of active timers per actor."""

@@ -4,9 +4,8 @@ from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
 from typing import Any, Self, final
 
-from actors._model.telemetry._tracing import TracedMessage
+from actors._model.telemetry._tracing import TracedMessage, Tracer
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
-lazy from actors._model.telemetry._tracing import Tracer
 
 lazy from ._cell import Cell
 lazy from ._inbox import Inbox

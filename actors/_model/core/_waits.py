@@ -5,8 +5,7 @@ from collections.abc import AsyncGenerator, Callable, Generator
 from typing import Any, Final, final
 
 from outcome import Outcome
-from trio.lowlevel import wait_task_rescheduled
-lazy from trio.lowlevel import Abort
+from trio.lowlevel import Abort, wait_task_rescheduled
 
 
 @final

@@ -9,9 +9,8 @@ import attrs
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from actors._model.core._deadlock import TrackedWait
+from actors._model.core._deadlock import Edge, TrackedWait
 from actors._model.core._waits import RESUME
-lazy from actors._model.core._deadlock import Edge
 
 lazy from ._envelopes import MessageEnvelope
 lazy from ._queue import MessageQueue

@@ -11,19 +11,17 @@ from typing import Any, ClassVar, assert_never, final
 import trio
 
 from actors._errors import MailboxFull
-from lifecycle import BudgetClosed, BudgetExhausted, Permit
+from lifecycle import BudgetClosed, BudgetExhausted, BudgetRefusal, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
 lazy from actors._model.core._cell import Cell
-lazy from lifecycle import Budget, BudgetRefusal
+lazy from lifecycle import Budget
 
-from ._envelopes import BudgetedEnvelope, TimerEnvelope, TracedEnvelope, mark_of
-from ._overflow import displace, displace_oldest
+from ._envelopes import BudgetedEnvelope, MessageEnvelope, TimerEnvelope, TracedEnvelope, mark_of
+from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
 from ._queue import MessageQueue
 from ._traced import TracingMixin
 lazy from ._blocked_sends import BlockedSend
-lazy from ._envelopes import MessageEnvelope
-lazy from ._overflow import ArrivalTimes, CoalescingKeys
 lazy from ._settings import Mailbox, NamedPolicy
 
 

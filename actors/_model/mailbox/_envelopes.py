@@ -3,7 +3,7 @@
 An ordinary envelope is a plain tuple, which is cheap to create and to unpack. Its subclasses add what a few need.
 """
 
-from typing import Any, Literal, TypeAlias, final
+from typing import Any, Literal, final
 
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._reply import Ask
@@ -16,7 +16,7 @@ type MessageEnvelope = tuple[object, Cell | None, Ask | None]
 NO_ITEM: MessageEnvelope = (None, None, None)
 """A placeholder to unpack when there is no message."""
 
-Mark: TypeAlias = Literal["pinned", "passed"]
+type Mark = Literal["pinned", "passed"]
 """Why the actor of a key may not pass a message to its successor: that would loop, or a predecessor has done so."""
 
 INLINE: Any = "inline"

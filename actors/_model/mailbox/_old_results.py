@@ -4,7 +4,7 @@ The next instance sends its work again, so it would count those results twice. A
 nobody would repeat it: input that a child reads by itself, and the results of other actors' messages.
 """
 
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task
 
 from actors._model.core._current import SERVICE_OWNER
 from actors._model.core._deferred import sender_of
@@ -12,8 +12,7 @@ from actors._model.stopping._origin import origin_of
 from actors._model.stopping._work import is_internal
 lazy from actors._model.core._cell import Cell
 
-from ._envelopes import INLINE, needs_processing
-lazy from ._envelopes import MessageEnvelope
+from ._envelopes import INLINE, MessageEnvelope, needs_processing
 
 
 def is_old_result(parent: Cell, item: MessageEnvelope, task: Task | None = None) -> bool:

@@ -13,8 +13,7 @@ import trio
 from actors._errors import MessageDropped
 lazy from actors._model.core._message import DeadReason
 
-from ._envelopes import timer_of, uncharge
-lazy from ._envelopes import MessageEnvelope
+from ._envelopes import MessageEnvelope, timer_of, uncharge
 lazy from ._queue import MessageQueue
 lazy from ._settings import CoalescePolicy, DropStalePolicy
 

@@ -53,13 +53,20 @@ lazy from actors._model.core._message import ControlTypes, DeadReason
 lazy from actors._model.core._reply import Ask
 
 from ._blocked_sends import BlockedSend, send_when_space
-from ._envelopes import DORMANT, NO_ITEM, BudgetedEnvelope, SystemEnvelope, is_abandoned, timer_of, uncharge
+from ._envelopes import (
+    DORMANT,
+    NO_ITEM,
+    BudgetedEnvelope,
+    MessageEnvelope,
+    SystemEnvelope,
+    is_abandoned,
+    timer_of,
+    uncharge,
+)
 from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
-from ._settings import CoalescePolicy, DropStalePolicy
-lazy from ._envelopes import MessageEnvelope
-lazy from ._settings import Mailbox, NamedPolicy
+from ._settings import CoalescePolicy, DropStalePolicy, Mailbox, NamedPolicy
 lazy from ._wakeups import BulkSenders, DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}

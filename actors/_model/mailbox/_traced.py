@@ -6,15 +6,12 @@
 from typing import TYPE_CHECKING, ClassVar, final
 
 from actors._model.telemetry._tracing import TracedMessage
+lazy from actors._model.core._cell import Cell
 
-from ._envelopes import MarkedEnvelope, TracedEnvelope
+from ._envelopes import MarkedEnvelope, MessageEnvelope, TracedEnvelope
 from ._queue import MessageQueue
 
 if TYPE_CHECKING:
-    from actors._model.core._cell import Cell
-
-    from ._envelopes import MessageEnvelope
-
     _Base = MessageQueue
 else:
     _Base = object

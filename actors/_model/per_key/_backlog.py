@@ -8,9 +8,8 @@ Rejected: Passing on each message once in any case. Of two checkouts in one queu
 from collections.abc import Callable
 
 from actors._model.core._deferred import sender_of
-from actors._model.mailbox._envelopes import mark_of, marked, needs_processing, uncharge
+from actors._model.mailbox._envelopes import MessageEnvelope, mark_of, marked, needs_processing, uncharge
 lazy from actors._model.core._cell import Cell
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 
 def is_for_key(cell: Cell, item: MessageEnvelope) -> bool:

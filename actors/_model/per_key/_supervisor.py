@@ -21,7 +21,15 @@ from actors._model.core._recovery import decide, failed_in_handler, recovery_of,
 from actors._model.core._runner._task import run
 from actors._model.mailbox._envelopes import is_loss, timer_of
 from actors._model.supervision._drain import plan_restart_in_drain
-from actors._model.supervision._policy import GiveUp, Restart, Resume, SupervisionPolicy
+from actors._model.supervision._policy import (
+    Decision,
+    GiveUp,
+    Restart,
+    RestartKind,
+    Resume,
+    Strategy,
+    SupervisionPolicy,
+)
 from lifecycle import TaskHandle
 from lifecycle._util._text import counted
 lazy from actors._model.core._cell import Cell
@@ -30,7 +38,6 @@ lazy from actors._model.core._context import ActorContext
 lazy from actors._model.core._message import Exit
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.core._timer_queue import TimerEntry
-lazy from actors._model.supervision._policy import Decision, RestartKind, Strategy
 
 from ._backlog import pass_on_backlog
 from ._losses import postpone_losses

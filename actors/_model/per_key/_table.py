@@ -6,13 +6,12 @@ from typing import Any, final
 
 from trio.lowlevel import enable_ki_protection
 
-from actors._errors import MailboxFull
+from actors._errors import ActorStopped, MailboxFull
 from actors._model.core._actor import Actor
 from actors._model.core._internals import cell_of, queue_of
 from actors._model.core._namespace import children_of
 from actors._model.core._runner._task import start_task
 from actors._model.core._start import new_cell, start_child_now
-lazy from actors._errors import ActorStopped
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.mailbox._envelopes import MessageEnvelope

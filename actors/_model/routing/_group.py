@@ -12,24 +12,21 @@ from collections.abc import Callable
 from datetime import timedelta
 from math import inf
 from threading import get_ident
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, TypeAlias, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, TypeVar, final
 
 import trio
-lazy from xxhash import xxh3_64_digest, xxh3_64_intdigest  # imported lazily to keep startup fast
+lazy from xxhash import xxh3_64_digest, xxh3_64_intdigest
 
 from actors._errors import ActorCrashed, AskCycle, InvalidRoute, NoMembers
 from actors._model.core._current import current_cell
-from actors._model.core._deadlock import TrackedWait
+from actors._model.core._deadlock import Edge, TrackedWait
 from actors._model.core._links import links_of
 from actors._model.core._methods._ref_errors import missing_attribute
-from actors._model.core._ref import checked_cell_of
+from actors._model.core._ref import Ref, checked_cell_of
 from actors._model.core._reply import check_timeout, raise_timeout
-from actors._model.mailbox._envelopes import marked
+from actors._model.mailbox._envelopes import MessageEnvelope, marked
 from lifecycle._util._callables import check_synchronous
-lazy from actors._model.core._deadlock import Edge
 lazy from actors._model.core._message import Asked
-lazy from actors._model.core._ref import Ref
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._departures import Departures
@@ -47,7 +44,7 @@ MAX_SCANNED = 24
 IDLE_SEARCH = 4
 """A larger group uses its index once this many members in a row are busy. So a mostly idle one does not maintain it."""
 
-Key: TypeAlias = str | bytes | int
+type Key = str | bytes | int
 
 
 class Group[M]:

@@ -19,9 +19,8 @@ Rejected:
 from bisect import bisect_left, insort
 from typing import Any, Final, final
 
-from actors._model.core._cell import Cell
+from actors._model.core._cell import Cell, LoadObserver
 from actors._model.core._internals import cell_of
-lazy from actors._model.core._cell import LoadObserver
 lazy from actors._model.core._ref import Ref
 
 SCANS_BEFORE_BUILD: Final = 8

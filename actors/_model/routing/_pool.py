@@ -30,8 +30,7 @@ lazy from actors._model.supervision._handle import Supervision
 lazy from lifecycle import StopMode
 
 from ._batch import Batch
-from ._group import Group
-lazy from ._group import Router
+from ._group import Group, Router
 
 
 @final

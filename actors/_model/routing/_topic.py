@@ -8,11 +8,9 @@ from actors._model.core._current import current_cell
 from actors._model.core._internals import cell_of
 from actors._model.core._links import links_of
 from actors._model.core._message import Lagged
-from actors._model.core._ref import checked_cell_of
-from actors._model.mailbox._envelopes import marked
+from actors._model.core._ref import Ref, checked_cell_of
+from actors._model.mailbox._envelopes import MessageEnvelope, marked
 lazy from actors._model.core._cell import Cell
-lazy from actors._model.core._ref import Ref
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from actors._model.mailbox._queue import MessageQueue
 
 from ._departures import Departures

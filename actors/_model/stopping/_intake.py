@@ -26,14 +26,13 @@ from typing import Final, cast, final
 
 import attrs
 import trio
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task
 
 from actors._model.core._current import CANCELLABLE_TASK, SERVICE_OWNER
 from actors._model.core._deadlock import must_await
-from actors._model.mailbox._envelopes import needs_processing, timer_of
+from actors._model.mailbox._envelopes import MessageEnvelope, needs_processing, timer_of
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from lifecycle import TaskHandle
 
 from ._chains import Chain

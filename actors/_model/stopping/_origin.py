@@ -1,15 +1,14 @@
 """Classify the code that sends a message, because a shutdown waits for handlers and hooks, but not for tasks."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
-from trio.lowlevel import current_task, in_trio_task
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task, current_task, in_trio_task
 
 from actors._model.core._deadlock import must_await
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
 
-Origin: TypeAlias = Literal[
+type Origin = Literal[
     "handler",  # Also a job or a scheduled run.
     "hook",  # Also a context manager's exit, and the code of a function actor before and after its inbox.
     "task",  # A background task, or a function actor that is not handling a message.

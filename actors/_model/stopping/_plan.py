@@ -13,9 +13,8 @@ from actors._model.core._cell import Cell
 from actors._model.core._internals import cell_of
 
 from ._order import Step, Tie
-from ._references import Indirect, references_of
+from ._references import Handle, Indirect, References, references_of
 from ._work import is_infrastructure, is_internal, own_timeout, stops_own_children
-lazy from ._references import Handle, References
 
 type CellStep = Step[Cell]
 

@@ -8,7 +8,7 @@ from functools import partial
 from gc import get_referents
 from itertools import islice
 from types import FunctionType, MethodType
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, cast
 
 from actors._model.core._internals import cell_of
 from actors._model.core._ref import Ref
@@ -17,7 +17,7 @@ lazy from actors._model.core._cell import Cell
 MAX_SEARCHED: Final = 32
 """The items of a collection that are searched. It may hold millions of rows, and many actors may share it."""
 
-Handle: TypeAlias = Any
+type Handle = Any
 """An object with a method `recipients_` that returns refs, such as a topic. Many actors may share one."""
 
 

@@ -28,10 +28,9 @@ lazy from actors._model.core._system_core import SystemCore
 
 from ._intake import Intake
 from ._order import StopOrder
-from ._plan import Plan
+from ._plan import CellStep, Plan
 from ._progress import limit_start
 from ._work import has_work, is_blocked, is_internal, own_timeout, runs_turns, takes_jobs
-lazy from ._plan import CellStep
 
 POLL_INTERVAL: Final = 0.05
 """Seconds between checks of an actor whose work can end without a call of `note_change`."""

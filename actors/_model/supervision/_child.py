@@ -3,21 +3,19 @@
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Generic, Never, TypeAlias, TypeVar, final, overload
+from typing import Generic, Never, TypeVar, final, overload
 
 from actors._errors import InvalidSetting, NotABody
-from actors._model.core._actor import is_actor
+from actors._model.core._actor import Actor, is_actor
 from actors._model.core._keywords import keyword_error
 from actors._model.core._namespace import check_name
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
-lazy from actors._model.core._actor import Actor
 lazy from actors._model.core._inbox import Inbox
 lazy from actors._model.mailbox._settings import Mailbox
 
-from ._policy import Strategy, keep_restarting, one_for_all, one_for_one, rest_for_one
-lazy from ._policy import RestartKind
+from ._policy import RestartKind, Strategy, keep_restarting, one_for_all, one_for_one, rest_for_one
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -106,7 +104,7 @@ class Child(Generic[M_contra]):
         return f"<Child {self.name or name_of(self.body, qualified=True)} {self.restart}>"
 
 
-AnyChild: TypeAlias = Child[Never]
+AnyChild = Child[Never]
 """A `Child` with any message type."""
 
 

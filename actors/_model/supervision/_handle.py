@@ -9,13 +9,12 @@ from actors._errors import CATCH_STOPPED, ActorStopped, ActorTypeMismatch, NoSuc
 from actors._model.core._actor import Actor
 from actors._model.core._current import current_cell
 from actors._model.core._namespace import children_of
-from actors._model.core._ref import checked_cell_of
+from actors._model.core._ref import AnyRef, Ref, checked_cell_of
 from actors._model.stopping._ranks import StopRank
 from lifecycle._util._callables import name_of
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._inbox import Inbox
 lazy from actors._model.core._message import Exit
-lazy from actors._model.core._ref import AnyRef, Ref
 
 from ._supervisor import Supervisor
 lazy from ._child import AnyChild, Child

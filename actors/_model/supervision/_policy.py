@@ -8,8 +8,7 @@ import sys
 from collections import deque
 from collections.abc import Mapping
 from datetime import timedelta
-from types import MappingProxyType
-from typing import Final, Literal, TypeAlias, cast, final, get_args
+from typing import Final, Literal, cast, final, get_args
 lazy import random
 
 import attrs
@@ -20,9 +19,9 @@ from lifecycle._util._validation import is_integer, is_number
 
 from ._backoff import Backoff, OutageBackoff
 
-Directive: TypeAlias = Literal["restart", "stop", "escalate", "resume"]
-RestartKind: TypeAlias = Literal["permanent", "transient", "temporary"]
-StrategyKind: TypeAlias = Literal["one_for_one", "one_for_all", "rest_for_one"]
+Directive = Literal["restart", "stop", "escalate", "resume"]
+RestartKind = Literal["permanent", "transient", "temporary"]
+StrategyKind = Literal["one_for_one", "one_for_all", "rest_for_one"]
 
 BY_SEVERITY: tuple[Directive, ...] = ("resume", "restart", "stop", "escalate")
 
@@ -54,7 +53,7 @@ class Strategy:
         _check_intensity(self.max_restarts, self.within)
         _check_choices(self.kind, self.backoff, self.on)
         # Copy the mapping, so that the caller cannot change a strategy that is in use.
-        object.__setattr__(self, "on", MappingProxyType(dict(self.on)))
+        object.__setattr__(self, "on", frozendict(self.on))
 
     def directive(self, failure: Exception) -> Directive:
         """Return the directive for the most specific class of `failure` in `on`, or "restart" if none matches.
@@ -207,7 +206,7 @@ class GiveUp:
     causes: tuple[Exception, ...]
 
 
-Decision: TypeAlias = Restart | Resume | RemoveChild | Escalate | GiveUp
+type Decision = Restart | Resume | RemoveChild | Escalate | GiveUp
 
 
 @attrs.define(eq=False)

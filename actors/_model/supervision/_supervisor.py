@@ -30,8 +30,6 @@ Rejected:
   `RestartDue` instead.
 """
 
-from __future__ import annotations
-
 import logging
 import weakref
 from collections import OrderedDict
@@ -46,8 +44,10 @@ import trio
 from actors._errors import ChildEnded, RestartLimitExceeded, RestartOrdered, StartFailed, combine_failures
 from actors._model.core._actor import Actor
 from actors._model.core._body import body_of
+from actors._model.core._cell import Cell
 from actors._model.core._deadlock import TrackedWait, waiting_for_cleanup
 from actors._model.core._handlers import handles
+from actors._model.core._message import Exit
 from actors._model.core._namespace import children_of
 from actors._model.core._recovery import (
     decide,
@@ -63,21 +63,28 @@ from actors._model.core._recovery import (
 )
 from actors._model.core._runner._task import start_task
 from actors._model.core._start import await_ready, new_cell, start_child_now
+from actors._model.core._timer_queue import TimerEntry
 from actors._model.mailbox._envelopes import needs_processing
 from actors._model.stopping._children import ChildShutdown, log_timeout
 from actors._model.stopping._ranks import StopRank
-lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._cell_state import SupervisorDecision
-lazy from actors._model.core._message import Exit
 lazy from actors._model.core._ref import Ref
-lazy from actors._model.core._timer_queue import TimerEntry
 lazy from lifecycle import StopMode, TaskHandle
 
-from ._child import check_arguments, match_children
+from ._child import AnyChild, check_arguments, match_children
 from ._drain import plan_restart_in_drain
-from ._policy import Escalate, GiveUp, RemoveChild, Restart, Resume, SupervisionPolicy
-lazy from ._child import AnyChild
-lazy from ._policy import Decision, Directive, RestartKind, Strategy
+from ._policy import (
+    Decision,
+    Directive,
+    Escalate,
+    GiveUp,
+    RemoveChild,
+    Restart,
+    RestartKind,
+    Resume,
+    Strategy,
+    SupervisionPolicy,
+)
 
 EXPIRY_SLACK = 0.001
 """Seconds added to the end of the restart window, so that rounding cannot make the expiry timer fire early."""

@@ -10,12 +10,11 @@ from actors._errors import InvalidSetting
 from actors._model.core._inspection import ActorStats
 from actors._model.core._internals import core_of
 from actors._model.core._message import DeadReason
-from lifecycle._metrics._collector import Collector
+from lifecycle._metrics._collector import Collector, Sample
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._metrics._metric import NAMES, Metric
 from lifecycle._util._durations import to_seconds
 lazy from actors._model.core._system import System
-lazy from lifecycle._metrics._collector import Sample
 
 EVENTS: Final = ("handled", "abandoned", "dead")
 """Message outcomes: the values of the `event` label, which are also fields of `ClassCounts`."""

@@ -9,18 +9,18 @@ expires on its host while the caller still waits, and the caller stores it again
 
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
+from datetime import timedelta
 from functools import lru_cache, partial
 from typing import Any, Final, final
-lazy from datetime import timedelta
 
 import attrs
 import msgspec
 import trio
 
 from actors._jobs._framework import Framework
-from actors._jobs.client._base import CallTimedOut, async_caller
-from actors._jobs.table._control import UNFINISHED_STATES
-from actors._jobs.table._values import NewJob
+from actors._jobs.client._base import Caller, CallTimedOut, Client, Command, async_caller
+from actors._jobs.table._control import UNFINISHED_STATES, JobDetails, QueueOverview
+from actors._jobs.table._values import NewJob, WorkerRecord
 from actors._model.core._reply import check_timeout
 from actors.app._job import new_job_id
 from actors.entities import EntityRef
@@ -42,11 +42,8 @@ from actors.entities._for_app import (
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError, OutcomeUnknown, StoreUrlInvalid
 from lifecycle._util._environment import wall_time
-lazy from actors._jobs.client._base import Caller, Client, Command
 lazy from actors._jobs.client._route import Route
 lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._control import JobDetails, QueueOverview
-lazy from actors._jobs.table._values import WorkerRecord
 lazy from actors.entities import EntitySettings
 
 from ._request_jobs import EXPIRED, TIMED_OUT, request_headers, request_job

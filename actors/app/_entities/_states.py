@@ -3,11 +3,10 @@
 from functools import partial
 
 from actors._errors import InvalidSetting
-from actors.entities._for_app import AsyncListing, BlockingListing
+from actors.entities._for_app import AsyncListing, BlockingListing, EntityType, KeyRange, Row
 from lifecycle._util._callables import name_of
 lazy from actors._jobs.client._base import Client
 lazy from actors._jobs.client._route import Route
-lazy from actors.entities._for_app import EntityType, KeyRange, Row
 
 from ._on_demand_ref import describe
 

@@ -19,11 +19,11 @@ from actors._errors import SystemStopped
 from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
-from leases import Changed, LeasesError
+from leases import Change, Changed, KeyValue, LeasesError
 from lifecycle._util._background import running
 lazy from actors._jobs.client._route import RunningApp
 lazy from actors._jobs.registry._definition import Registry
-lazy from leases import Change, KeyValue, WatchStream
+lazy from leases import WatchStream
 
 from ._topic_relay import batch_key, decode_batch
 lazy from ._topic import Subscriber

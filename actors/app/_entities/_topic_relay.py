@@ -23,10 +23,9 @@ from typing import Final, final
 
 import msgspec
 
-from leases import NO_LEASE, Compare, LeasesError, NewerFormat, Put, RecordDamaged
+from leases import NO_LEASE, Compare, KeyValue, LeasesError, NewerFormat, Put, RecordDamaged
 lazy from actors._store_context import StoreContext
 lazy from actors.entities._for_app import FencedWrite, StoredMessage
-lazy from leases import KeyValue
 
 FORMAT: Final = 1
 MAX_BATCH_BYTES: Final = 500_000

@@ -32,10 +32,9 @@ lazy from actors._jobs.table._manual import ManualStore
 lazy from actors._jobs.table._protocol import JobStore
 lazy from actors.entities import Entities, MemoryEntityStore
 
-from ._asyncio_loops import explain_other_loop
+from ._asyncio_loops import AsyncioLoops, explain_other_loop
 from ._loop_closing import before_close
 from ._virtual_clock import call_through, move_on_after_real_time, virtual_stopwatch
-lazy from ._asyncio_loops import AsyncioLoops
 lazy from ._clock import BlockClock
 
 type OpenApp = Callable[[], AbstractAsyncContextManager[object]]

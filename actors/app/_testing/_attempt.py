@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from inspect import isawaitable
+from random import Random
 from types import FrameType
 from typing import Final, final
-lazy from random import Random
 
 import trio
 lazy from asgiref.sync import async_to_sync
@@ -30,13 +30,12 @@ from actors._jobs.attempt._attempts import (
 from actors._jobs.attempt._django_connections import django_connections
 from actors._jobs.attempt._outcome import decide, may_be_outage, settlement_of
 from actors._jobs.children._interruption import Interruption
-from actors._jobs.table._values import Failure, Settlement
+from actors._jobs.table._values import ClaimedJob, Failure, Settlement
 from actors._workers._handler import JobHandler, timeout_error
 from actors._workers._outage import MAX_INTERVAL
 from actors._workers._process import Attempt
 from lifecycle._util._fresh_context import fresh_context
 lazy from actors._jobs.registry._definition import JobDefinition
-lazy from actors._jobs.table._values import ClaimedJob
 
 from ._asyncio_loops import explain_other_loop
 from ._loop_control import is_on_event_loop

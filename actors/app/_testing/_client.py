@@ -3,21 +3,19 @@
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Generator, Sequence
+from concurrent.futures import Executor, Future
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from typing import Any, ClassVar, Final, cast, final
-lazy from concurrent.futures import Executor, Future
 
 import trio
 
-from actors._jobs.client._base import Caller
+from actors._jobs.client._base import Caller, Command
 from actors._jobs.client._on_demand import ManualClient
-from actors._jobs.client._route import Override
+from actors._jobs.client._route import Override, RunningApp
 from actors._model.core._current import current_cell
 lazy from actors._jobs._queues import JobRequest
 lazy from actors._jobs._settings import AppSettings
-lazy from actors._jobs.client._base import Command
-lazy from actors._jobs.client._route import RunningApp
 lazy from actors._jobs.registry._definition import Registry
 lazy from actors._jobs.table._manual import ManualStore
 lazy from actors._jobs.table._values import Inserted, NewJob

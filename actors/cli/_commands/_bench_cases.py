@@ -4,15 +4,14 @@ import gc
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import attrs
 import trio
 
-from actors import Actor, Request, handles, open_system
-lazy from actors import Ref
+from actors import Actor, Ref, Request, handles, open_system
 
-Step: TypeAlias = Callable[[], Awaitable[int]]
+type Step = Callable[[], Awaitable[int]]
 """Runs a batch of operations and returns their count."""
 
 BURST: Final = 500

@@ -7,18 +7,17 @@ from typing import Final, final
 
 from actors._jobs._info import stored_id
 from actors._jobs.monitor import (
+    Changed,
     JobBrowser,
     JobMonitor,
     JobSelection,
     JobStatus,
     NotChanged,
 )
-from actors._jobs.table._control import JOB_STATES
+from actors._jobs.table._control import JOB_STATES, Action, JobState
 from actors.app._internals import route_of
 from actors.cli._format import printable
 from actors.cli._help import UsageError, fail
-lazy from actors._jobs.monitor import Changed
-lazy from actors._jobs.table._control import Action, JobState
 
 from ._jobs_command import JobsCommand, Progress, state_word
 from ._jobs_text import counted

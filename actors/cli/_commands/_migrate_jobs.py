@@ -7,10 +7,9 @@ import trio
 
 from actors._errors import ActorError
 from actors._existing_store import missing_store
-from actors._jobs.etcd._import._export import export_jobs
+from actors._jobs.etcd._import._export import ExportedQueue, export_jobs
 from actors.cli._help import fail
 from leases import LeaseContractViolation, LeasesError, open_store
-lazy from actors._jobs.etcd._import._export import ExportedQueue
 
 
 def move_jobs_to_channels(url: str, app: str | None, *, as_json: bool) -> int:

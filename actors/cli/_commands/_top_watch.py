@@ -11,15 +11,13 @@ from typing import Final
 
 import msgspec
 import trio
-from rich.console import Group
+from rich.console import Console, Group
 from rich.live import Live
+from rich.table import Table
 from rich.text import Text
-lazy from rich.console import Console
-lazy from rich.table import Table
 
 from ._actors_text import console, headline, show, stack_lines, table
-from ._dashboard_client import REDACTED_NOTE, DashboardError, InvalidDashboardRequest
-lazy from ._dashboard_client import ActorTree, DashboardClient
+from ._dashboard_client import REDACTED_NOTE, ActorTree, DashboardClient, DashboardError, InvalidDashboardRequest
 
 API_SORT_KEYS: Final = {
     "path": "path",

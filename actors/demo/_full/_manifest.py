@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-lazy from pathlib import Path
+from pathlib import Path
 
 import trio
 

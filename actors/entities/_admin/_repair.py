@@ -5,8 +5,7 @@ from typing import Final
 from lifecycle._util._environment import wall_time
 
 from ._inspect import NOT_FOUND, RETRYING
-from ._session import AdminError, open_transaction
-lazy from ._session import Selection
+from ._session import AdminError, Selection, open_transaction
 
 _FENCE: Final = """INSERT INTO tenure_entity_partitions AS p (name, epoch) VALUES (?, 2)
     ON CONFLICT (name) DO UPDATE SET epoch = p.epoch + 1"""

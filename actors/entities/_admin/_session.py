@@ -6,11 +6,12 @@ from contextlib import contextmanager
 from typing import IO
 
 from actors.entities._partition_map import MAX_KEY_BYTES, encode_text, partition_of
-from actors.entities._stores._metadata import SELECT_METADATA, check_metadata
+from actors.entities._stores._metadata import SELECT_METADATA, StoreMetadata, check_metadata
 from actors.entities._stores._open import entity_backend_of
 from lifecycle._util._struct import Struct
-lazy from actors.entities._stores._metadata import StoreMetadata
+lazy from actors.entities._stores._postgres._admin import begin as begin_postgres
 lazy from actors.entities._stores._protocol import AdminTransaction
+lazy from actors.entities._stores._sqlite._admin import begin as begin_sqlite
 
 
 class AdminError(Exception):
@@ -87,10 +88,7 @@ def open_transaction(
     `timeout` is the seconds after which a statement is interrupted.
     """
     backend = require_sql_store(url)
-    if backend == "sqlite":
-        from actors.entities._stores._sqlite._admin import begin
-    else:
-        from actors.entities._stores._postgres._admin import begin
+    begin = begin_sqlite if backend == "sqlite" else begin_postgres
     with begin(url, operation, write=write) as transaction:
         if transaction is None:
             hint = "the path and its permissions" if backend == "sqlite" else "the database name and search_path"

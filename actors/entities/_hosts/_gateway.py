@@ -14,13 +14,12 @@ from actors._model.core._handlers import handles
 from actors._model.core._trace_hooks import trace_of
 from actors.entities._errors import TooManyRequests, path_of
 from actors.entities._partition_map import partition_of
-from actors.entities._runtime._call import Call
+from actors.entities._runtime._call import Call, Result
 from actors.entities._runtime._router import TOTAL_LIMIT_FACTOR
 from actors.node._remoting._remote_cell import RemoteAsk
 from lifecycle._util._struct import Struct
 lazy from actors._model.core._reply import Ask, DeferredReply
 lazy from actors.entities._runtime._activations import ActivationTable
-lazy from actors.entities._runtime._call import Result
 
 from ._protocol import AtStake, Invoke, MessagesDue, PartitionsMoved, Response, encode_result
 lazy from ._peers import Peers

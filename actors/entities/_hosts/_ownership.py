@@ -40,19 +40,17 @@ import trio
 
 from actors.entities._partition_map import partition_of, partitions_of
 from actors.entities._runtime._context import TRANSIENT_ERRORS
-from actors.entities._stores._protocol import Renewal
+from actors.entities._stores._protocol import EntityId, Owners, Renewal
 from leases import StoreError
 from lifecycle._util._struct import replace
 lazy from actors.entities._runtime._activations import ActivationTable
 lazy from actors.entities._runtime._partitions import Partition
 lazy from actors.entities._runtime._router import Router
-lazy from actors.entities._stores._protocol import EntityId, Owners
 
 from ._head_start import AFTER_HANDOVER, AFTER_TAKEOVER, HeadStart
-from ._peers import LINK_TIMEOUT
+from ._peers import LINK_TIMEOUT, Peers
 from ._placement import Host, HostRecord, Placement, closes_cycle, observe
 from ._unserved import UnservedTypes
-lazy from ._peers import Peers
 
 # All in seconds.
 MAX_RENEWAL_INTERVAL: Final = 1.0

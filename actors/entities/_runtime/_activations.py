@@ -9,11 +9,10 @@ from urllib.parse import quote
 import trio
 
 from actors._errors import ActorStopped, SystemStopped
-from actors._model.supervision._child import Child
+from actors._model.supervision._child import AnyChild, Child
 from actors.entities._errors import TooManyRequests, path_of
 from lifecycle._util._fresh_context import template_context
 lazy from actors._model.core._cell import Cell
-lazy from actors._model.supervision._child import AnyChild
 lazy from actors._model.supervision._handle import Supervision
 lazy from actors.entities._stores._protocol import EntityId
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from math import inf
-from typing import ClassVar, Final, Protocol, TypeAlias
+from typing import ClassVar, Final, Protocol
 
 from lifecycle._util._struct import Struct
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.telemetry._tracing import TracedMessage
 lazy from actors.entities._stores._protocol import EntityId, StoredMessage
 
-Result: TypeAlias = bytes | Exception
+type Result = bytes | Exception
 """A serialized reply, or the error for the caller."""
 
 BYSTANDER_BLAME: Final = 1

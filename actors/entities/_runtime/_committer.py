@@ -40,19 +40,17 @@ from typing import Final, final
 import trio
 
 from actors.entities._errors import path_of
-from actors.entities._stores._protocol import WriteBatch
+from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState, WriteBatch
 from leases import OutcomeUnknown, StoreError
 from lifecycle._util._exceptions import mark_handled
 from lifecycle._util._logs import get_logger
 from lifecycle._util._struct import Struct
 lazy from actors._jobs.table._values import NewJob
-lazy from actors.entities._stores._protocol import StoredMessage, StoredReply, StoredState
 
-from ._context import LOGGER, TRANSIENT_ERRORS
+from ._context import LOGGER, TRANSIENT_ERRORS, EntityContext
 from ._wakeup import Wakeup
 lazy from ._activation import Activation
 lazy from ._call import Call, Result
-lazy from ._context import EntityContext
 lazy from ._partitions import Partition, PartitionTable
 
 _log = get_logger(LOGGER)

@@ -12,7 +12,7 @@ from actors._model.core._internals import core_of
 from actors.entities._errors import store_problem
 from actors.entities._partition_map import CHANNEL_PREFIX, partitions_of
 from actors.entities._snapshot import EntitiesSnapshot, EntityTypeSnapshot
-from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreBusy, StoreUnavailable
+from leases import NewerFormat, NotAStore, OutcomeUnknown, StoreBusy, StoreError, StoreUnavailable
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._environment import id_random
 from lifecycle._util._rate_limited_log import RateLimitedLog
@@ -25,7 +25,6 @@ lazy from actors.entities._entity_type import EntityType
 lazy from actors.entities._settings import EntitySettings
 lazy from actors.entities._stores._protocol import EntityStore
 lazy from actors.mq import Producer
-lazy from leases import StoreError
 
 from ._backpressure import RelayBackpressure
 

@@ -4,8 +4,6 @@ A sender's commit inserts a message into the recipient's partition, and the comm
 it. So it takes effect once, with no deduplication window and no cursor that could skip rows.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from heapq import merge
@@ -15,9 +13,10 @@ from typing import Final, final
 import attrs
 import trio
 
+from actors.entities._stores._protocol import EntityId
 from leases import StoreError
 from lifecycle._util._wall_clock import step_check_interval
-lazy from actors.entities._stores._protocol import EntityId, StoredMessage
+lazy from actors.entities._stores._protocol import StoredMessage
 
 from ._backlogs import Backlogs
 from ._delivery import Deliveries

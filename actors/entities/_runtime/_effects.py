@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final
-lazy from datetime import timedelta
 
 from actors._errors import InvalidSetting
 from actors._jobs.table._ends import MESSAGE_TYPE as JOB_ENDED, Recipient

@@ -44,9 +44,8 @@ from typing import Final, final
 
 import trio
 
-from ._call import BYSTANDER_BLAME, SUSPECT_BLAME
+from ._call import BYSTANDER_BLAME, SUSPECT_BLAME, Call
 from ._wakeup import Wakeup
-lazy from ._call import Call
 lazy from ._partitions import PartitionTable
 
 MAX_BLAME: Final = BYSTANDER_BLAME + SUSPECT_BLAME

@@ -11,9 +11,8 @@ import trio
 from leases import StoreError
 lazy from actors.entities._stores._protocol import EntityId, StoredEntity, StoredReply
 
-from ._context import TRANSIENT_ERRORS
+from ._context import TRANSIENT_ERRORS, EntityContext
 from ._wakeup import Wakeup
-lazy from ._context import EntityContext
 lazy from ._partitions import Partition
 
 MAX_BATCH: Final = 512

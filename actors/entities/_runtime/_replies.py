@@ -15,10 +15,9 @@ from xxhash import xxh3_64_intdigest
 from leases import StoreError
 lazy from actors.entities._stores._protocol import EntityId
 
-from ._loader import Lookup
+from ._loader import Loader, Lookup
 from ._wakeup import Wakeup
 lazy from ._context import EntityContext
-lazy from ._loader import Loader
 lazy from ._partitions import Partition
 
 LISTING_LIMITS: Final = {8: 256, 64: 2048, 512: 16_384}

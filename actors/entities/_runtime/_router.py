@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -24,7 +24,7 @@ lazy from actors.entities._stores._protocol import EntityId
 lazy from ._call import Call, Destination, Result
 lazy from ._context import EntityContext
 
-_Timer: TypeAlias = TimerEntry[Callable[[], None]]
+type _Timer = TimerEntry[Callable[[], None]]
 
 FIRST_RETRY_DELAY: Final = 0.005
 MAX_RETRY_DELAY: Final = 0.5

@@ -23,11 +23,10 @@ lazy from lifecycle._util._environment import EntityStoreConnection
 
 from ._common import is_empty
 from ._metadata import SELECT_METADATA, check_metadata, new_metadata_row
-from ._protocol import Owners, StoredMessage, WriteBatch
+from ._protocol import Owners, Renewal, StoredMessage, WriteBatch
 from ._sqlite import _queries
 from ._sqlite._operations import SqliteOperations
 from ._sqlite._schema import SCHEMA
-lazy from ._protocol import Renewal
 
 
 @final

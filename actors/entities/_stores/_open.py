@@ -6,12 +6,11 @@ from typing import Final, Literal
 
 from actors._errors import InvalidSetting
 from leases import StoreError, StoreUrlInvalid
-from lifecycle._util._environment import simulated_environment
+from lifecycle._util._environment import Environment, simulated_environment
 from lifecycle._util._parse import backend_of, database_name, normalize_url
 from lifecycle._util._redact import redact
 from lifecycle._util._setup_errors import opening
 lazy from leases._sql.sqlite._url import SqliteUrl
-lazy from lifecycle._util._environment import Environment
 
 from ._memory import MemoryEntityClient, MemoryEntityStore
 from ._metadata import check_partitions

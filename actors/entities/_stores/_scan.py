@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 lazy from sqlite3 import Connection
 
 from leases._sql.postgres._binary import decode_rows
@@ -22,7 +22,7 @@ lazy from actors._jobs.table._sqlite._transaction import JobTransaction
 from ._metadata import SELECT_METADATA, check_metadata
 from ._sqlite._schema import read_metadata
 
-Row: TypeAlias = tuple[bytes, int, bytes]
+type Row = tuple[bytes, int, bytes]
 """An entity's key, and the version and the data of its state."""
 
 PAGE_ROWS: Final = 1000

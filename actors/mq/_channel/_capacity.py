@@ -18,14 +18,11 @@ from math import inf
 from typing import Final, NamedTuple, cast
 lazy from random import Random
 
-from leases import Changed, Compare, Delete, KeyValue, Put
-lazy from leases import Action, Answer, Change
+from leases import Action, Answer, Change, Changed, Compare, Delete, KeyValue, Put
 
-from ._keys import DEAD
-from ._records import Total, encode_packed, read
-lazy from ._keys import ChannelKeys
+from ._keys import DEAD, ChannelKeys
+from ._records import Meta, Total, encode_packed, read
 lazy from ._limits import TransactionLimits
-lazy from ._records import Meta
 
 WHOLE_CHANNEL: Final = "all"
 """The scope name of a capacity that applies to the whole channel."""

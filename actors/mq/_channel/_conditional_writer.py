@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from leases import CompareFailed, Get
-lazy from leases import Action, Compare, CoordinationStore
+from leases import Action, Compare, CompareFailed, Get
+lazy from leases import CoordinationStore
 
 OMIT_READS_AFTER: Final = 16
 """Consecutive successful commits after which a conflict is considered unlikely."""

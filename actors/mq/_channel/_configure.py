@@ -6,16 +6,14 @@ Members watch only the member list, so each change of `Meta` also writes a copy 
 from collections.abc import Mapping
 from typing import Any, Final
 
-from leases import Compare, CompareFailed, Put
+from leases import Compare, CompareFailed, KeyValue, Put
 from lifecycle._util._struct import replace
-lazy from leases import KeyValue
 
-from ._records import encode_json
+from ._records import Meta, encode_json
 from ._retention import plan_migration
 from ._settings import FOREVER
 lazy from ._client_context import ClientContext
 lazy from ._keys import ChannelKeys
-lazy from ._records import Meta
 
 CAPACITY_UNSET: Final = b"{}"
 """The first value of `ChannelKeys.settings` if a worker created the channel and stated no capacity.

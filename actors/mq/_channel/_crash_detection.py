@@ -16,11 +16,21 @@ from typing import Final
 
 import trio
 
-from leases import Compare, CompareFailed, LeaseNotFound, LeasesError, Put, WatchHub
+from leases import (
+    Change,
+    Compare,
+    CompareFailed,
+    CoordinationStore,
+    KeyValue,
+    LeaseNotFound,
+    LeasesError,
+    PrefixView,
+    Put,
+    WatchHub,
+)
 from lifecycle._util._background import running
 from lifecycle._util._logs import get_logger
 from lifecycle._util._rate_limited_log import RateLimitedLog
-lazy from leases import Change, CoordinationStore, KeyValue, PrefixView
 lazy from leases._sql.sqlite._presence import PresenceLock
 
 from ._records import MemberRecord, read

@@ -14,11 +14,10 @@ retention, because release 0.10.0 completes it instead of withdrawing it.
 
 from typing import Final
 
-from leases import Compare, LeasesError, Put
+from leases import Compare, KeyValue, LeasesError, Put
 from lifecycle._util._logs import get_logger
 from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._struct import replace
-lazy from leases import KeyValue
 
 from ._records import MemberRecord, Meta, encode_json, read
 from ._retention import finish_migration, plan_migration

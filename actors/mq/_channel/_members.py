@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import attrs
 
-from leases import Changed, LeasesError
-lazy from leases import Change, KeyValue, PrefixView
+from leases import Change, Changed, KeyValue, LeasesError
+lazy from leases import PrefixView
 
 from ._records import MemberRecord, SubChannelRecord, read
 

@@ -11,23 +11,21 @@ from actors.mq._channel._engine import EndpointEngine
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import encode_json
 from actors.mq._errors import ChannelClosed, SettingRefused
-from actors.mq._stats._local import consumer_snapshot
+from actors.mq._stats._local import ConsumerSnapshot, consumer_snapshot
 from leases import LeasesError
 from lifecycle._tasks._deadline import scope_until
 from lifecycle._util._background import running
 lazy from actors.mq._channel._client_context import ClientContext
 lazy from actors.mq._channel._membership import RoleName
 lazy from actors.mq._channel._settings import ChannelSettings
-lazy from actors.mq._stats._local import ConsumerSnapshot
 lazy from leases import PrefixView
 lazy from lifecycle import ShutdownDeadline
 
 from ._maintenance import ChannelMaintenance
 from ._offsets import TAKEN_OVER
 from ._rebalance import Rebalancer
-from ._receiver import MessageReceiver
+from ._receiver import ConsumerOptions, MessageReceiver
 from ._work_sharing import WorkSharing
-lazy from ._receiver import ConsumerOptions
 lazy from ._subchannel_reader import SubChannelReader
 
 FINISH_WITHIN: Final = 2.0

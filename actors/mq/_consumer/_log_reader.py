@@ -16,16 +16,25 @@ import trio
 
 from actors.mq._channel._limits import PrefixScan
 from actors.mq._channel._records import Batch, read, unbundled
-from leases import Changed, Compacted, Get, InstantStore, KeyValue, LeasesError, RevisionNotReached, StoreError
+from leases import (
+    Change,
+    Changed,
+    Compacted,
+    CoordinationStore,
+    Get,
+    InstantStore,
+    KeyValue,
+    LeasesError,
+    RevisionNotReached,
+    StoreError,
+)
 from lifecycle._util._logs import get_logger
 lazy import leases
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from leases import Change, CoordinationStore
 
 from ._prefetch import fetch_payloads
-from ._progress import BatchRecord
+from ._progress import BacklogPage, BatchRecord
 lazy from ._backlog import Backlog
-lazy from ._progress import BacklogPage
 
 PAGE_TIMEOUT: Final = 0.25
 """Seconds that delivery waits for the page that is next in order. After that, other producers' messages go first."""

@@ -9,12 +9,11 @@ from actors.mq._channel._keys import DEAD, producer_of
 from actors.mq._channel._limits import PrefixScan
 from actors.mq._channel._records import Batch, PayloadRef, SubChannelRecord, encode_json, read
 from actors.mq._channel._retention import revoke_retired_lease
-from leases import Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
+from leases import Action, Compare, CompareFailed, Delete, DeletePrefix, LeasesError, Put
 from lifecycle._util._logs import get_logger
 lazy from actors.mq._channel._client_context import ClientContext
 lazy from actors.mq._channel._members import ChannelMembers
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from leases import Action
 
 lazy from ._receiver import MessageReceiver
 lazy from ._subchannel_reader import SubChannelReader

@@ -9,11 +9,9 @@ from math import inf
 from typing import Final
 
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
-from actors.mq._channel._records import PayloadRef, Total
-lazy from actors.mq._channel._records import Offsets
+from actors.mq._channel._records import Offsets, PayloadRef, Total
 
-from ._progress import BLOCK, ProducerProgress, UnackedMessage
-lazy from ._progress import StoredBatch
+from ._progress import BLOCK, ProducerProgress, StoredBatch, UnackedMessage
 
 MARK_AHEAD: Final = 256
 """The high-water mark advances by this many messages at a time, so that most deliveries need no write."""

@@ -14,14 +14,11 @@ from typing import Final
 
 import attrs
 
-from actors.mq._channel._records import size_of
-lazy from actors.mq._channel._records import Total
+from actors.mq._channel._records import Total, size_of
 
-from ._progress import BacklogPage, page_category
-from ._ready_queue import due_time
+from ._progress import BacklogPage, BatchIndex, BatchRecord, ProducerProgress, UnackedMessage, page_category
+from ._ready_queue import ReadyQueue, due_time
 lazy from ._offset_commit import SettlementLog
-lazy from ._progress import BatchIndex, BatchRecord, ProducerProgress, UnackedMessage
-lazy from ._ready_queue import ReadyQueue
 
 MAX_SPAN: Final = 256
 MIN_SPAN: Final = 16

@@ -8,8 +8,7 @@ from collections import deque
 from heapq import heappop, heappush
 from math import inf
 
-from ._progress import BacklogPage
-lazy from ._progress import ProducerProgress, UnackedMessage
+from ._progress import BacklogPage, ProducerProgress, UnackedMessage
 
 
 class StrideScheduler:

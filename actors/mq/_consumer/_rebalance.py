@@ -38,13 +38,12 @@ from typing import Final
 import attrs
 import trio
 
-from actors.mq._channel._members import sub_order
+from actors.mq._channel._members import ChannelMembers, SubChannel, sub_order
 from actors.mq._channel._records import SubChannelRecord, encode_json
-from leases import Compare, CompareFailed, Get, KeyValue, LeasesError, Put, StoreError
+from leases import Action, Compare, CompareFailed, Get, KeyValue, LeasesError, Put, StoreError
 from lifecycle._util._logs import get_logger
-lazy from actors.mq._channel._members import ChannelMembers, SubChannel
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from leases import Action, PrefixView
+lazy from leases import PrefixView
 
 lazy from ._receiver import MessageReceiver
 lazy from ._subchannel_reader import SubChannelReader

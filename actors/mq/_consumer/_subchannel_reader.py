@@ -6,17 +6,15 @@ from typing import Final
 
 import trio
 
-from actors._workers._process import AWAITS_ISOLATION, RUNS_ISOLATED
+from actors._workers._process import AWAITS_ISOLATION, RUNS_ISOLATED, ProcessJobs
 from lifecycle._util._background import running
 from lifecycle._util._wall_clock import step_check_interval
-lazy from actors._workers._process import ProcessJobs
 lazy from actors.mq._channel._membership import ChannelMembership
 lazy from leases import Action, Compare
 
-from ._backlog import Backlog
+from ._backlog import Backlog, BacklogLimits
 from ._log_reader import BatchReader
 from ._offsets import OffsetWriter
-lazy from ._backlog import BacklogLimits
 lazy from ._offset_commit import SettlementLog
 lazy from ._prefetch import Prefetcher
 lazy from ._progress import UnackedMessage

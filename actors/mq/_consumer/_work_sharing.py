@@ -11,9 +11,8 @@ from typing import Final
 
 import trio
 
-from actors.mq._channel._members import sub_order
+from actors.mq._channel._members import ChannelMembers, sub_order
 from leases import Delete, LeasesError, Put
-lazy from actors.mq._channel._members import ChannelMembers
 lazy from actors.mq._channel._membership import ChannelMembership
 
 lazy from ._receiver import MessageReceiver

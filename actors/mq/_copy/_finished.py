@@ -5,10 +5,9 @@ from typing import Final
 
 import trio
 
-from actors._jobs.table._control import START
+from actors._jobs.table._control import START, JobDetails
 from actors._jobs.table._values import MAX_PAGE_BYTES, WORKER_TTL, WorkerDeclaration
 from lifecycle._util._environment import id_random
-lazy from actors._jobs.table._control import JobDetails
 lazy from actors._jobs.table._protocol import JobStore
 
 from ._source import CopyFailed

@@ -25,13 +25,12 @@ import trio
 
 from actors._jobs.table._open import open_job_store
 from actors._jobs.table._transfers import imported_rows, unexported_rows
-from actors._jobs.table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, State
+from actors._jobs.table._values import UNFINISHED, WORKER_TTL, QueueDeclaration, QueueRecord, State, StoredJob
 from actors.mq._channel._keys import name_key
 from actors.mq._job_queues._conversion import QUEUE_ID_BASE, copy_marker_key
 from leases import NO_LEASE, Compare, Delete, Put, RecordDamaged
 from lifecycle._util._struct import Struct, replace
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import QueueRecord, StoredJob
 lazy from leases import CoordinationStore
 
 from ._finished import copy_finished, end_cancelled

@@ -3,8 +3,6 @@
 Id counters are carried over too, so that the target never repeats an id that the source has issued.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -17,16 +15,14 @@ from actors.mq._channel._limits import PrefixScan
 from actors.mq._job_queues._conversion import CRON_PREFIX
 from actors.mq._job_queues._directory import ChannelDirectory
 from actors.mq._stats._inspector import list_channels
-from leases import NO_LEASE, Compare, LeasesError, Put, open_payloads, open_store
+from leases import NO_LEASE, Compare, CoordinationStore, KeyValue, LeasesError, Put, open_payloads, open_store
 from leases._ids._counter import CounterLocation, IdCounter, counter_key
 from lifecycle._util._background import running
 from lifecycle._util._wall_clock import WallClock
-lazy from leases import CoordinationStore, KeyValue
 
 from ._queues import QueueCopy, SourceQueue, list_queues, plan_queues, read_queues
-from ._source import CopyFailed, Stores, check_stopped, check_unchanged, read_channel
+from ._source import CopyFailed, SourceChannel, Stores, check_stopped, check_unchanged, read_channel
 from ._target import ChannelCopy, find_markers
-lazy from ._source import SourceChannel
 
 _CLEANUP_TIMEOUT: Final = 10.0
 

@@ -13,10 +13,10 @@ from actors.mq._channel._records import MemberRecord, Meta, read
 from actors.mq._channel._retention import has_lease
 from actors.mq._errors import ChannelError
 from actors.mq._stats._inspector import ChannelInspector
-from leases import LeaseNotFound
+from leases import KeyValue, LeaseNotFound
 from lifecycle._util._wall_clock import WallClock
 lazy from actors.mq._stats._snapshots import ChannelSnapshot
-lazy from leases import CoordinationStore, KeyValue, PayloadStore
+lazy from leases import CoordinationStore, PayloadStore
 lazy from leases._sql.sqlite._presence import hold_presence_lock
 
 _MEMBER_KEYS: Final = tuple(

@@ -47,8 +47,7 @@ from lifecycle._util._struct import Struct, replace
 lazy from leases import CoordinationStore
 lazy from leases.payload import Parts
 
-from ._source import CopyFailed, is_durable
-lazy from ._source import SourceChannel, Stores
+from ._source import CopyFailed, SourceChannel, Stores, is_durable
 
 _MOVED: Final = re.compile(r"/moved-[^/~]+")
 

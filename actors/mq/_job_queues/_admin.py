@@ -15,9 +15,8 @@ from actors.mq import _admin
 from actors.mq._channel._keys import DEAD, ChannelKeys
 from actors.mq._channel._settings import FIXED_SETTINGS, ChannelSettings, stated
 from actors.mq._errors import ChannelDiffers, ChannelNotFound, NoMessage
-from actors.mq._stats._failed_messages import list_dead_letters
+from actors.mq._stats._failed_messages import FailedMessage, list_dead_letters
 lazy from actors.mq._channel._client_context import ClientContext
-lazy from actors.mq._stats._failed_messages import FailedMessage
 
 from ._conversion import STORED_SETTINGS, copy_marker_key, failed_message, operator_settings, queue_settings
 lazy from ._directory import Queue

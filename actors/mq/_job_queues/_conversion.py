@@ -8,16 +8,14 @@ from typing import Any, Final
 import attrs
 import msgspec
 
-from actors._jobs.table._values import CRASH_SUFFIX, WORKER_TTL
+from actors._jobs.table._values import CRASH_SUFFIX, WORKER_TTL, QueueRecord, StoredJob
 from actors.mq._channel._records import DeadLetterInfo
 from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, MPMC, MPSC, ChannelSettings
 from actors.mq._errors import PayloadDamaged
-from actors.mq._payload._codec import SECRET_HEADER, Unpacked, unpack
+from actors.mq._payload._codec import SECRET_HEADER, Scalar, Unpacked, unpack
 from actors.mq._stats._failed_messages import FailedMessage
 from actors.mq._stats._snapshots import ChannelSnapshot, DeadLettersSnapshot, MemberSnapshot
 from lifecycle._util._struct import replace
-lazy from actors._jobs.table._values import QueueRecord, StoredJob
-lazy from actors.mq._payload._codec import Scalar
 
 QUEUE_ID_BASE: Final = 10**12
 """Added to a queue's id. No counter of channel ids gets this far, and the sum is exact in JSON."""

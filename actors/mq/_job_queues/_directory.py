@@ -9,7 +9,7 @@ from typing import Final, final
 import attrs
 
 from actors._jobs.table._open import open_job_store
-from actors._jobs.table._values import State
+from actors._jobs.table._values import QueueRecord, State, StoredJob
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._records import Meta, read
 from actors.mq._channel._settings import ChannelSettings, stated
@@ -17,7 +17,6 @@ from actors.mq._errors import ChannelNotFound, SettingRefused
 from actors.mq._stats._inspector import ChannelInspector
 from leases import NewerFormat, PermissionRefused, RecordDamaged
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import QueueRecord, StoredJob
 lazy from actors.mq._stats._snapshots import ChannelSnapshot
 lazy from leases import CoordinationStore, PayloadStore
 

@@ -4,14 +4,12 @@ import importlib
 import math
 import struct
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Buffer
+from typing import Annotated, Any
 
 import msgspec
 
 lazy from transport.wire._custom import NOT_STORABLE
-
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer as Buffer
 
 ORDER = "<" if sys.byteorder == "little" else ">"
 

@@ -1,7 +1,7 @@
 """Serialize and deserialize a message's payload and headers."""
 
 from collections.abc import Buffer, Mapping, Sequence
-from typing import Any, Literal, TypeAlias, cast
+from typing import Any, Literal, cast
 
 import msgspec
 
@@ -40,9 +40,9 @@ EXTENDED_FORMAT = 2
 SECRET_HEADER = "tenure-secret"
 """The header that lists, with commas, the keys of a mapping payload whose values must not be shown."""
 
-Headers: TypeAlias = Mapping[str, Scalar]
+Headers = Mapping[str, Scalar]
 """Message headers: a flat mapping of names to scalars."""
-Payload: TypeAlias = Buffer | Scalar | Mapping[str, object] | list[Any] | tuple[object, ...] | TypedMessage
+Payload = Buffer | Scalar | Mapping[str, object] | list[Any] | tuple[object, ...] | TypedMessage
 """A message body: a bytes-like object, a string, a number, nested data or a typed message; see `Producer.put`."""
 
 type Content = bytes | dict[str, Any] | Any

@@ -4,8 +4,8 @@ An entry of format 1 is a mapping's value: inline, or a reference to an out-of-b
 whose leaves are None and the entries of format 1.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from collections.abc import Buffer, Iterable, Mapping
+from typing import Any, Final
 
 import msgspec
 
@@ -13,18 +13,15 @@ from actors.mq._errors import PayloadRefused
 
 from ._arrays import CorruptPayload, Layout, UnsupportedValue, flatten, restore
 
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer as Buffer
-
 PLAIN_HEAD = 12
 """The maximum head size of a payload that consists of one large `bytes` value."""
 
 OUT_OF_BAND = 16 * 1024
 """Values of at least this many bytes are stored as separate buffers."""
 
-Scalar: TypeAlias = bool | int | float | str | bytes
+Scalar = bool | int | float | str | bytes
 """A header value, or a non-array value of a mapping payload."""
-Buffers: TypeAlias = list[bytes | memoryview]
+type Buffers = list[bytes | memoryview]
 
 MAX_DEPTH: Final = 64
 """The nesting limit. It is far below the recursion limit, so that a consumer can decode whatever was accepted."""
@@ -52,8 +49,8 @@ class ArrayEntry(msgspec.Struct, array_like=True, tag=2, forbid_unknown_fields=T
     layout: Layout
 
 
-ScalarEntry: TypeAlias = bool | int | float | str | BytesEntry | TextEntry
-Entry: TypeAlias = ScalarEntry | ArrayEntry
+ScalarEntry = bool | int | float | str | BytesEntry | TextEntry
+Entry = ScalarEntry | ArrayEntry
 
 
 def write(value: object, buffers: Buffers) -> Entry:
@@ -148,8 +145,8 @@ class DictEntry(msgspec.Struct, array_like=True, tag=4, forbid_unknown_fields=Tr
     items: dict[str, NestedEntry]
 
 
-NestedEntry: TypeAlias = Entry | SequenceEntry | DictEntry | None
-_Path: TypeAlias = tuple[str | int, ...]
+NestedEntry = Entry | SequenceEntry | DictEntry | None
+type _Path = tuple[str | int, ...]
 
 _OWN_VALUES: Final = frozenset({bool, int, float, str, type(None)})
 """The types of the entries that need no decoding."""

@@ -7,7 +7,7 @@ import dataclasses
 import sys
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Any, ClassVar, Final, Protocol, TypeAlias, cast
+from typing import Any, ClassVar, Final, Protocol, cast
 
 import attrs
 import msgspec
@@ -17,6 +17,7 @@ from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._struct import Struct
 lazy from transport import wire
 lazy from transport.wire._generics import inferred_kind
+lazy from transport.wire._renames import RenamedField
 lazy from transport.wire._values import secret_marker
 
 from ._entries import Buffers, put_aside, take
@@ -35,7 +36,7 @@ class _PydanticModel(Protocol):
     def model_dump(self) -> dict[str, Any]: ...
 
 
-TypedMessage: TypeAlias = attrs.AttrsInstance | _Dataclass | _PydanticModel
+TypedMessage = attrs.AttrsInstance | _Dataclass | _PydanticModel
 
 
 class ObjectEntry(msgspec.Struct, array_like=True, tag=5, forbid_unknown_fields=True):
@@ -98,8 +99,6 @@ class _ClassCodec:
         try:
             return self._messages.read_answer(_Carrier, stored.fields, stored.body)
         except self._invalid as error:
-            from transport.wire._renames import RenamedField
-
             cls = PayloadFieldRenamed if isinstance(error.__cause__, RenamedField) else PayloadDamaged
             raise cls(self._describe(error.problem)) from error
 

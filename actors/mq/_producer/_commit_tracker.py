@@ -11,6 +11,7 @@ import trio
 from actors.mq._channel._records import Offsets, bundle, encode_json, encode_packed, read
 from actors.mq._errors import PUT_IN_DOUBT, ChannelClosed, PutInterrupted
 from leases import (
+    Answer,
     Compare,
     CompareFailed,
     Get,
@@ -23,7 +24,6 @@ from leases import (
 from lifecycle._util._struct import replace
 lazy from actors.mq._channel._capacity import CapacityReservation
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from leases import Answer
 lazy from leases.payload import Parts
 
 lazy from ._send_buffer import PendingMessage, SendBuffer, WriteBatch

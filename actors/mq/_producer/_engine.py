@@ -1,7 +1,5 @@
 """The producer engine, which serializes messages, stores their payloads and runs the send loop."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 from typing import Final
@@ -12,9 +10,9 @@ import trio
 from actors.mq._channel._engine import CHANNEL_ENDED, EndpointEngine
 from actors.mq._channel._members import ChannelMembers
 from actors.mq._channel._records import DeliveryOptions, PayloadRef, payload_name
-from actors.mq._channel._settings import check_integer
+from actors.mq._channel._settings import ChannelSettings, check_integer
 from actors.mq._errors import ChannelClosed, PayloadTooLarge, PutInterrupted, SettingRefused
-from actors.mq._payload._codec import pack
+from actors.mq._payload._codec import Headers, Packed, Payload, pack
 from actors.mq._stats._local import ProducerSnapshot
 from leases import LeaseNotFound, LeasesError, ValueTooLarge
 from lifecycle._util._background import running
@@ -23,8 +21,6 @@ from lifecycle._util._durations import to_optional_seconds, to_seconds
 from lifecycle._util._validation import is_integer, is_number
 lazy from actors.mq._channel._client_context import ClientContext
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from actors.mq._channel._settings import ChannelSettings
-lazy from actors.mq._payload._codec import Headers, Packed, Payload
 
 from ._group_commit import GroupCommitter
 from ._send_buffer import PendingMessage, SendBuffer

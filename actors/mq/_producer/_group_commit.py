@@ -12,6 +12,8 @@ from actors.mq._channel._conditional_writer import ConditionalWriter
 from actors.mq._channel._engine import CHANNEL_ENDED
 from actors.mq._channel._records import Meta, read
 from leases import (
+    Action,
+    Answer,
     Compare,
     CompareFailed,
     InstantStore,
@@ -25,7 +27,6 @@ from leases import (
 from lifecycle._util._backoff import backoff_delay
 lazy from actors.mq._channel._client_context import ClientContext
 lazy from actors.mq._channel._membership import ChannelMembership
-lazy from leases import Action, Answer
 lazy from leases.payload import Parts
 
 lazy from ._commit_tracker import CommitTracker

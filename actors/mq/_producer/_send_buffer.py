@@ -8,14 +8,11 @@ from zlib import crc32
 lazy import trio
 
 from actors.mq._channel._limits import MESSAGE_OVERHEAD
-from actors.mq._channel._members import sub_order
-from actors.mq._channel._records import Batch, DeliveryOptions, batch_format, encode_packed
-from leases import Compare, Put
+from actors.mq._channel._members import ChannelMembers, SubChannel, sub_order
+from actors.mq._channel._records import Batch, DeliveryOptions, PayloadRef, batch_format, encode_packed
+from leases import Action, Compare, Put
 lazy from actors.mq._channel._capacity import CapacityReservation, CapacityTracker
 lazy from actors.mq._channel._keys import ChannelKeys
-lazy from actors.mq._channel._members import ChannelMembers, SubChannel
-lazy from actors.mq._channel._records import PayloadRef
-lazy from leases import Action
 
 MAX_MESSAGES: Final = 1024
 """Messages per transaction."""

@@ -7,8 +7,7 @@ from lifecycle._metrics._label_limit import LabelLimiter
 lazy from actors.mq._consumer._engine import ConsumerEngine
 lazy from actors.mq._producer._engine import ProducerEngine
 
-from ._local import ProducerSnapshot
-lazy from ._local import ConsumerSnapshot
+from ._local import ConsumerSnapshot, ProducerSnapshot
 
 
 class ClientCounters:

@@ -17,8 +17,8 @@ from actors.mq._channel._retention import has_lease
 from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._consumer._progress import ProducerProgress
 from actors.mq._errors import ChannelNotFound, SettingRefused
-from leases import Compacted
-lazy from leases import CoordinationStore, KeyValue, PayloadStore, PayloadUsage
+from leases import Compacted, KeyValue
+lazy from leases import CoordinationStore, PayloadStore, PayloadUsage
 
 from ._local import age_of
 from ._revision_reader import LAST, RevisionReader

@@ -5,9 +5,8 @@ from contextlib import AsyncExitStack
 from actors._existing_store import missing_store
 from actors.mq._errors import ChannelNotFound
 from actors.mq._job_queues._directory import ChannelDirectory
-from leases import open_payloads, open_store
+from leases import CoordinationStore, PayloadStore, open_payloads, open_store
 from lifecycle._util._wall_clock import WallClock
-lazy from leases import CoordinationStore, PayloadStore
 
 lazy from ._snapshots import ChannelSnapshot
 

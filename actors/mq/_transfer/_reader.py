@@ -11,10 +11,9 @@ from actors.mq._consumer._backlog import Backlog, BacklogLimits
 from actors.mq._consumer._log_reader import decode
 from actors.mq._consumer._offsets import OffsetWriter
 from actors.mq._consumer._ready_queue import due_time
-from leases import Get, KeyValue, NewerFormat, RecordDamaged
+from leases import Action, Get, KeyValue, NewerFormat, RecordDamaged
 from lifecycle._util._logs import get_logger
 lazy from actors.mq._consumer._progress import UnackedMessage
-lazy from leases import Action
 
 from ._message import StoredMessage
 lazy from ._lock import TransferLock

@@ -2,10 +2,9 @@
 
 from actors.mq._channel._keys import ChannelKeys
 from actors.mq._channel._records import Meta, read
-from actors.mq._channel._settings import settings_of
+from actors.mq._channel._settings import ChannelSettings, settings_of
 from actors.mq._stats._revision_reader import LAST
 lazy from actors._store_context import StoreContext
-lazy from actors.mq._channel._settings import ChannelSettings
 
 
 async def stored_settings(context: StoreContext, channel: int) -> ChannelSettings | None:

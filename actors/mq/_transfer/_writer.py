@@ -21,9 +21,8 @@ from actors.mq._channel._records import (
 )
 from actors.mq._errors import ChannelNotFound
 from actors.mq._payload._codec import Packed
-from leases import Compare, CompareFailed, Put
+from leases import Action, Compare, CompareFailed, Put
 from lifecycle._util._struct import replace
-lazy from leases import Action
 lazy from leases.payload import Parts
 
 lazy from ._lock import TransferLock

@@ -8,11 +8,10 @@ import trio
 
 from actors.net._closing import MAX_SILENCE, linger
 from actors.net._streams import STREAM_ERRORS
-from transport._websocket._handshake import BadRequestError, HealthCheck, RequestParser, refusal
+from transport._websocket._handshake import BadRequestError, HealthCheck, RequestParser, UpgradeRequest, refusal
 from transport._websocket._origins import is_allowed
 lazy from actors.net._admission import ClientFactory
 lazy from actors.net._client import ServerParts
-lazy from transport._websocket._handshake import UpgradeRequest
 
 from ._client import WebSocketClient
 from ._origins import how_to_admit

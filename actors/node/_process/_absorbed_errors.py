@@ -1,6 +1,6 @@
 """Carry the errors that a child process has absorbed to the test that is running in its parent."""
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from _tenure.observation import OBSERVATIONS, Observation
 from actors.node._errors import RemoteFailure
@@ -10,7 +10,7 @@ lazy from actors._model.core._cell import Cell
 lazy from lifecycle._util._allowed_failures import AllowedFailures
 lazy from lifecycle._util._unseen_failures import UnseenFailures
 
-AbsorbedError: TypeAlias = tuple[str, str, str, str]
+AbsorbedError = tuple[str, str, str, str]
 """Its place, and the fields of its `RemoteFailure`."""
 
 MAX_ERRORS: Final = 100

@@ -4,7 +4,7 @@ import atexit
 import gc
 from contextlib import suppress
 
-lazy from ._main import Setup
+lazy from actors.node._process._main import Setup
 
 
 def main(link: int, setup: Setup) -> None:
@@ -12,7 +12,7 @@ def main(link: int, setup: Setup) -> None:
     set_process_name(setup["name"])
     # What this import creates lives as long as the process, so collections would only slow the start.
     gc.disable()
-    from actors.node._process._main import run
+    from actors.node._process._main import run  # noqa: PLC0415 (while collections are off)
 
     gc.freeze()
     atexit.register(_prepare_exit)

@@ -14,12 +14,11 @@ from transport._framing._frame import Frame, Operation, read_frame
 from transport.link._errors import Why
 from transport.link._links import Links
 from transport.link._outbox import Lane
-from transport.link._settings import Identity
+from transport.link._settings import Identity, Peer
 from transport.wire import Refused
 lazy from actors.node._cluster import Cluster
 lazy from actors.node._settings import NodeSettings
 lazy from transport.link._link import Link
-lazy from transport.link._settings import Peer
 
 from ._error_codec import pack
 from ._session import PeerSession, close_reason

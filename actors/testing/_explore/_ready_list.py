@@ -9,7 +9,7 @@ import random
 from collections.abc import Collection, MutableSequence
 from typing import Any, final
 
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task
 
 from actors._model.core._current import CURRENT
 from actors._model.core._runner._task import run as run_actor

@@ -10,9 +10,9 @@ The explorer alternates between the random strategies, because they find differe
 from collections import deque
 from collections.abc import Iterable, Mapping
 from random import Random
-from typing import NamedTuple, Protocol, TypeAlias, final
+from typing import NamedTuple, Protocol, final
 
-Move: TypeAlias = tuple[str, int, int]
+type Move = tuple[str, int, int]
 """A tuple of task name, step number and new rank."""
 
 RANKS = 1 << 20

@@ -1,20 +1,17 @@
 """Replay a recording of file operations to generate the states that a power loss could leave."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeAlias, final
+from typing import final
 
 import attrs
 
 lazy from lifecycle import FileLayer
 
 from ._crash_point import CrashPoint
-from ._memory_files import MemoryFiles, Synced
+from ._memory_files import Change, MemoryFiles, Synced
 lazy from ._disk import Disk
-lazy from ._memory_files import Change
 
 
 @attrs.frozen
@@ -39,7 +36,7 @@ class Called:
     call: str
 
 
-Event: TypeAlias = Begun | Acknowledged | Called
+type Event = Begun | Acknowledged | Called
 
 
 @final

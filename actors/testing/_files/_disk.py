@@ -9,8 +9,7 @@ from itertools import pairwise
 
 import attrs
 
-from ._memory_files import ModeSet, NameChanged, Synced, Wrote
-lazy from ._memory_files import Change
+from ._memory_files import Change, ModeSet, NameChanged, Synced, Wrote
 
 Entries = dict[int, dict[str, int]]  # directory inode -> name -> inode
 

@@ -1,21 +1,18 @@
 """A `FileLayer` that fails chosen calls, to simulate a full disk, an I/O error or a process crash."""
 
-from __future__ import annotations
-
 import errno as _errno
 import os
 from collections.abc import Callable, Collection
+from pathlib import Path
 from types import TracebackType
 from typing import Literal, Self, final
-lazy from pathlib import Path
 
 import attrs
 
 from actors import InvalidSetting
-from lifecycle import LocalFiles
+from lifecycle import FileData, FileLayer, FileStatus, LocalFiles, OpenFile
 from lifecycle._util._callables import check_synchronous
 from lifecycle._util._error_observers import report_outage
-lazy from lifecycle import FileData, FileLayer, FileStatus, OpenFile
 
 FileOperation = Literal[
     "create",

@@ -3,8 +3,6 @@
 In the change records, `node` is an inode number, which survives renames.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath
@@ -13,12 +11,11 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from pathlib import Path
 from types import TracebackType
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 import attrs
 
-from lifecycle import FileStatus
-lazy from lifecycle import FileData, FileKind, OpenFile
+from lifecycle import FileData, FileKind, FileStatus, OpenFile
 
 ROOT: Final = 0
 
@@ -69,7 +66,7 @@ class Synced:
     data_only: bool = False
 
 
-Change: TypeAlias = Wrote | ModeSet | NameChanged | Synced
+type Change = Wrote | ModeSet | NameChanged | Synced
 
 
 @attrs.define(eq=False)
@@ -88,7 +85,7 @@ class _Directory:
     names: dict[str, _File | _Directory] = attrs.field(factory=dict)
 
 
-_Node: TypeAlias = _File | _Directory
+type _Node = _File | _Directory
 
 
 class MemoryFiles:

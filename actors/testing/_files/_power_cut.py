@@ -12,11 +12,9 @@ from actors.testing._errors import PowerCutFailed
 from lifecycle._util._callables import check_synchronous
 lazy from lifecycle import FileLayer
 
-from ._crash_states import Acknowledged, Begun, Called, CutState, CutStates
+from ._crash_states import Acknowledged, Begun, Called, CutState, CutStates, Event
 from ._disk import Disk
-from ._memory_files import MemoryFiles
-lazy from ._crash_states import Event
-lazy from ._memory_files import Change
+from ._memory_files import Change, MemoryFiles
 
 type CutRule[T] = Literal["latest", "log"] | Callable[[CutState, T], object]
 """The rule for a correct recovery: *latest*, *log* or a predicate. See `PowerCut.check`."""

@@ -2,14 +2,13 @@
 
 import threading
 from pathlib import Path
+from random import Random
 from typing import Final, final
-lazy from random import Random
 
 from actors.testing._files._crash_point import CrashPoint
 from actors.testing._files._disk import Disk
-from actors.testing._files._memory_files import MemoryFiles
+from actors.testing._files._memory_files import Change, MemoryFiles
 from lifecycle._util._environment import simulated_environment
-lazy from actors.testing._files._memory_files import Change
 
 from ._process import Process
 

@@ -11,13 +11,12 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from actors import InvalidSetting
-from lifecycle import leaves
+from lifecycle import FileLayer, leaves
 from lifecycle._util._allowed_failures import assertion_in
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
 from lifecycle._util._validation import is_number
 from lifecycle._util._wall_clock import RANDOM_SKEW_LAG
-lazy from lifecycle import FileLayer
 
 from ._disk import HostDisk
 from ._process import Process

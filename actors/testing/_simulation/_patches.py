@@ -209,7 +209,7 @@ def _lazy_paths() -> set[tuple[str, str]]:
 def _simulated_datetime() -> Generator[bool]:
     """Redirect the C functions behind `time.time` and `datetime.now`. Yield False if the test has mocked them."""
     try:
-        import time_machine
+        import time_machine  # noqa: PLC0415 (it may be missing)
     except ImportError:
         raise extra_missing("Simulation", "time-machine") from None
     if has_mocked_wall_clock() or time_machine.escape_hatch.is_travelling():

@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from contextlib import contextmanager
 from functools import partial
+from random import Random
 from typing import Any, Final, NoReturn, final
-lazy from random import Random
 
 import outcome
 import trio

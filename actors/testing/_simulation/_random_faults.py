@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, Literal, TypeAlias, final, get_args
-lazy from random import Random
+from random import Random
+from typing import Final, Literal, final, get_args
 
 import attrs
 import trio
@@ -15,7 +15,7 @@ lazy from ._host import SimulatedHost
 lazy from ._simulation import Simulation
 lazy from ._world import World
 
-FaultKind: TypeAlias = Literal[
+FaultKind = Literal[
     "partition", "one_way_partition", "latency", "reset", "crash", "kill", "pause", "clock_skew", "store_outage",
     "lost_replies", "slow_disk",
 ]  # fmt: skip

@@ -1,7 +1,5 @@
 """Run a simulated test for each seed, and reduce the faults of a failure."""
 
-from __future__ import annotations
-
 import logging
 import random
 import warnings
@@ -21,14 +19,14 @@ from actors.testing._observation import TEST, RunObservation
 from actors.testing._open import unshield
 from actors.testing._scheduler import seeded_scheduler, without_automatic_collection
 from lifecycle import leaves
-from lifecycle._util._allowed_failures import UnreadFailures, allowed_failures
+from lifecycle._util._allowed_failures import AllowedFailures, UnreadFailures, allowed_failures
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._environment import ENVIRONMENT
-lazy from lifecycle._util._allowed_failures import AllowedFailures
 lazy from lifecycle._util._unseen_failures import UnseenFailures
 
 from ._disk import HostDisk
+from ._escapes import Escape
 from ._outages import OUTAGE_ERRORS
 from ._patches import simulated_machine
 from ._process import Process
@@ -36,7 +34,6 @@ from ._scheduler import Scheduler
 from ._simulation import Simulation
 from ._trace import SimulationFailed, SimulationTrace
 from ._world import TimelineHandler, World
-lazy from ._escapes import Escape
 
 MAX_REDUCTION_RUNS: Final = 100
 

@@ -35,16 +35,15 @@ from heapq import heappop, heappush
 from itertools import count
 from math import inf
 from operator import attrgetter
-from typing import Any, Final, Literal, TypeAlias, final, get_args
+from typing import Any, Final, Literal, final, get_args
 
 import trio
 
 from actors.testing._scheduler import COLLECT_EVERY
-from lifecycle._util._environment import ENVIRONMENT, simulated_environment
+from lifecycle._util._environment import ENVIRONMENT, Environment, simulated_environment
 from lifecycle._util._trio_internals import require_internals
-lazy from lifecycle._util._environment import Environment
 
-Reason: TypeAlias = Literal["down", "paused", "blocked"]
+Reason = Literal["down", "paused", "blocked"]
 
 MAX_BUSY_BATCHES: Final = 200_000
 """Batches without idle time after which a run counts as a livelock."""

@@ -15,8 +15,7 @@ from lifecycle._util._validation import is_number
 
 from ._host import SimulatedHost
 from ._network import SERVERS, STORE
-from ._random_faults import DEFAULT_KINDS, KINDS, FaultInjector, draw_faults
-lazy from ._random_faults import FaultKind
+from ._random_faults import DEFAULT_KINDS, KINDS, FaultInjector, FaultKind, draw_faults
 lazy from ._world import World
 
 _RESERVED: Final = ("", STORE, *SERVERS, TEST, "localhost")

@@ -11,8 +11,7 @@ from typing import Any, Final, final
 
 import trio
 
-from ._network import Route
-lazy from ._network import Network
+from ._network import Network, Route
 
 WINDOW: Final = 256 * 1024
 """Unread bytes at which a sender blocks."""

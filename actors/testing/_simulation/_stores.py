@@ -1,21 +1,19 @@
 """In-memory stores behind the simulated network."""
 
 from collections.abc import Callable
+from random import Random
 from typing import Any, Final, final
-lazy from random import Random
 
 import attrs
 import outcome
 import trio
 
-from leases import MemoryStore, StoreLimits
+from leases import MemoryClient, MemoryStore, StoreLimits
 from lifecycle._util._parse import backend_of, database_name, normalize_url
-lazy from leases import MemoryClient
 lazy from leases.etcd import ETCD_LIMITS
 
-from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE
+from ._network import ETCD, POSTGRESQL, REDIS, SERVERS, STORE, Network
 from ._process import EPOCH
-lazy from ._network import Network
 
 REQUEST_TIMEOUT: Final = 5.0
 """Seconds until a request or watch fails after a lost packet."""

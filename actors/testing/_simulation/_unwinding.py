@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from types import FrameType
 from typing import Any
 
-lazy import trio
+import trio
 
 from actors.testing._source import enclosing_statements, evaluate
 from lifecycle import leaves

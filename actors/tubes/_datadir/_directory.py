@@ -5,13 +5,11 @@ slots/0/, ...      one directory per slot, with its log and a `label` file that 
 ids                the high-water mark of job IDs; written last, so it also marks initialization as complete
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Generator
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 from typing import Final, final
-lazy from pathlib import Path
 
 import attrs
 
@@ -24,10 +22,17 @@ from actors.tubes._errors import (
     directory_taken,
     topology_differs,
 )
-from lifecycle import DirectoryInUse, LifecycleError, lock_directory, persist, sweep_temporaries
+from lifecycle import (
+    DirectoryInUse,
+    DirectoryLock,
+    FileLayer,
+    LifecycleError,
+    lock_directory,
+    persist,
+    sweep_temporaries,
+)
 from lifecycle._files._persist import ensure_directory
 from lifecycle._files._sweep import LOCK_NAME, read_holder
-lazy from lifecycle import DirectoryLock, FileLayer
 
 from ._fence import FencedFiles
 from ._file_header import check_label, label_of

@@ -1,12 +1,11 @@
 """Fencing for shared storage: a server that has lost its claim must not modify the data directory."""
 
 import time
+from pathlib import Path
 from typing import Final, Self, final
-lazy from pathlib import Path
 
 from actors.tubes._errors import DirectoryLost
-from lifecycle import LocalFiles
-lazy from lifecycle import FileData, FileLayer, FileStatus, OpenFile
+from lifecycle import FileData, FileLayer, FileStatus, LocalFiles, OpenFile
 
 # On macOS, which has no CLOCK_BOOTTIME, CLOCK_MONOTONIC keeps running during sleep.
 _CLOCK: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)

@@ -5,9 +5,9 @@ loss can corrupt at most one copy. The other then holds the old or the new mark;
 old mark is issued until the new one is durable. The second copy also protects against a bad sector.
 """
 
+from pathlib import Path
 from threading import Lock
 from typing import Final, final
-lazy from pathlib import Path
 
 from actors.tubes._errors import directory_damaged, format_too_new
 from lifecycle import EnvelopeCorrupt, FormatTooNew, persist, seal_envelope

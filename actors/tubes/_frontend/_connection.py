@@ -11,8 +11,7 @@ from trio.lowlevel import ParkingLot
 
 lazy from actors.tubes._datadir._fence import Fence
 
-from ._poller import BROKEN, HANGUP, READABLE, WRITABLE
-lazy from ._poller import Poller
+from ._poller import BROKEN, HANGUP, READABLE, WRITABLE, Poller
 lazy from ._session_task import SessionTask
 
 READ_SIZE: Final = 64 * 1024

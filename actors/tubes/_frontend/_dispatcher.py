@@ -1,23 +1,20 @@
 """The loop that runs all sessions of a frontend."""
 
+import socket
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, TypeAlias, final
-lazy import socket
+from typing import Final, final
 
 import trio
 from trio.lowlevel import ParkingLot, checkpoint, wait_readable
 
-from actors._model.core._timer_queue import TimerQueue
-lazy from actors._model.core._timer_queue import TimerEntry
+from actors._model.core._timer_queue import TimerEntry, TimerQueue
 lazy from actors.tubes._owner._channel import OwnerChannel
 
 from ._poller import Poller
-from ._session_task import CloseConnection
-lazy from ._session_task import SessionTask, WaitReason
+from ._session_task import CloseConnection, SessionTask, WaitReason
 
-if TYPE_CHECKING:
-    Timeout: TypeAlias = tuple[SessionTask, WaitReason]
+type Timeout = tuple[SessionTask, WaitReason]
 
 TIME_SLICE: Final = 0.002
 """Seconds after which the dispatcher yields to other tasks, checked after each round."""

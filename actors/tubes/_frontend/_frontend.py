@@ -1,11 +1,11 @@
 """The frontend actor, which accepts and serves connections."""
 
+import socket
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
 from math import inf
 from typing import ClassVar, Final
-lazy import socket
 
 import attrs
 import trio

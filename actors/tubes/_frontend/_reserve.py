@@ -18,14 +18,14 @@ from actors.tubes._owner._messages import (
     AddWaiter,
     ClaimJob,
     FindBest,
+    JobRank,
     Offered,
     OwnerLost,
     RemoveWaiter,
     Served,
+    SessionEvent,
 )
-from transport._beanstalk import ReserveWithTimeout
-lazy from actors.tubes._owner._messages import JobRank, SessionEvent
-lazy from transport._beanstalk import Command
+from transport._beanstalk import Command, ReserveWithTimeout
 
 lazy from ._connection import ClientConnection
 lazy from ._connection_counters import ConnectionCounters

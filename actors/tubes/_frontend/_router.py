@@ -6,6 +6,7 @@ from typing import Final, final
 from actors.tubes._job_store._tube import DEFAULT
 from transport._beanstalk import (
     Bury,
+    Command,
     Delete,
     Kick,
     KickJob,
@@ -27,7 +28,6 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
-lazy from transport._beanstalk import Command
 
 USED_TUBE_COMMANDS: Final[frozenset[type[object]]] = frozenset((Put, PeekReady, PeekDelayed, PeekBuried, Kick))
 JOB_COMMANDS: Final[frozenset[type[object]]] = frozenset(

@@ -8,9 +8,10 @@ import trio
 
 from actors.tubes import _replies as protocol
 from actors.tubes._limits import MAX_WATCHED_TUBES
-from actors.tubes._owner._messages import StopUsing
+from actors.tubes._owner._messages import OwnerReply, StopUsing
 from lifecycle._util._logs import get_logger
 from transport._beanstalk import (
+    Command,
     CommandParser,
     Ignore,
     Kick,
@@ -25,16 +26,13 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
-lazy from actors.tubes._owner._messages import OwnerReply
-lazy from transport._beanstalk import Command
 
 from ._owner_client import OutcomeUnknown, OwnerClient, list_tubes, server_stats
 from ._reserve import ReserveCoordinator, deadline_of
 from ._router import BLOCKING_RESERVES, JOB_COMMANDS, OWNER_COMMANDS, CommandRouter
-from ._session_task import CloseConnection
+from ._session_task import CloseConnection, SessionTask, Steps
 lazy from ._connection import ClientConnection
 lazy from ._server_state import ServerState
-lazy from ._session_task import SessionTask, Steps
 
 MAX_BATCH_SIZE: Final = 256
 """Maximum commands per request to an owner."""

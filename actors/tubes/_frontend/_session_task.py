@@ -6,14 +6,13 @@ waits for and is resumed with the result. Read `yield from` as `await`.
 
 from collections.abc import Generator
 from math import inf
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
-from actors.tubes._owner._messages import OwnerLost
-lazy from actors.tubes._owner._messages import SessionEvent
+from actors.tubes._owner._messages import OwnerLost, SessionEvent
 
 lazy from ._dispatcher import Dispatcher
 
-WaitReason: TypeAlias = Literal["input", "output", "reply", "event"]
+type WaitReason = Literal["input", "output", "reply", "event"]
 """The reason that a session is suspended.
 
 - *input*: data from the client. The result is empty at EOF.

@@ -6,6 +6,7 @@ from typing import Any, Final, final
 from actors.tubes import _replies as protocol
 from transport._beanstalk import (
     Bury,
+    Command,
     Delete,
     Ignore,
     Kick,
@@ -28,7 +29,6 @@ from transport._beanstalk import (
     Use,
     Watch,
 )
-lazy from transport._beanstalk import Command
 
 from ._large_kick import KICK_STEP
 lazy from ._job import Job

@@ -2,8 +2,8 @@
 
 import hashlib
 import time
+from pathlib import Path
 from typing import final
-lazy from pathlib import Path
 
 from lifecycle._util._logs import get_logger
 

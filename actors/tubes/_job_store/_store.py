@@ -12,10 +12,8 @@ lazy from actors.tubes._limits import JobMemory
 from ._job import ID_MASK, Job, rank
 from ._job_queues import JobQueues
 from ._pauses import Pauses
-from ._saved_job import restored
-from ._tube import Tube
-lazy from ._saved_job import SavedJob
-lazy from ._tube import ClientState
+from ._saved_job import SavedJob, restored
+from ._tube import ClientState, Tube
 
 
 class Journal(Protocol):

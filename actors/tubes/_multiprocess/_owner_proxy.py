@@ -10,21 +10,22 @@ import trio
 from actors.tubes._owner._channel import OwnerChannel
 from actors.tubes._owner._messages import (
     AddWaiter,
+    Envelope,
     Execute,
     FindBest,
     GetStats,
     OwnerLost,
     OwnerReply,
+    OwnerRequest,
     Restore,
+    SessionRef,
     StopUsing,
 )
 from transport._beanstalk import Ignore, Peek, PeekBuried, PeekDelayed, PeekReady, StatsJob, StatsTube, Use, Watch
 lazy from actors.tubes._frontend._router import CommandRouter
-lazy from actors.tubes._owner._messages import Envelope, OwnerRequest, SessionRef
 
 from ._ipc_connection import IpcConnection, RequestFrame, pack, unpack_response
-from ._worker_config import owner_name
-lazy from ._worker_config import WorkerConfig
+from ._worker_config import WorkerConfig, owner_name
 
 IDEMPOTENT_COMMANDS: Final = (Peek, PeekReady, PeekDelayed, PeekBuried, StatsJob, StatsTube, Use, Watch, Ignore)
 """Commands that change no job, and so are safe to retry."""

@@ -3,12 +3,12 @@
 import os
 import secrets
 import shutil
+import socket
 import tempfile
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
-lazy import socket
 
 import attrs
 import trio
@@ -18,7 +18,7 @@ from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import Child
 from actors._model.supervision._policy import one_for_one
 from actors.node import in_process
-from actors.tubes._datadir._directory import open_directory
+from actors.tubes._datadir._directory import DataDirectory, open_directory
 from actors.tubes._datadir._fence import local_files
 from actors.tubes._datadir._ids import ID_BLOCK_SIZE, RETRY_INTERVAL, save_next_id
 from actors.tubes._datadir._topology import new_topology
@@ -33,7 +33,6 @@ from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.core._reply import DeferredReply
-lazy from actors.tubes._datadir._directory import DataDirectory
 lazy from actors.tubes._datadir._ids_file import IdsFile
 lazy from lifecycle import RunBlocking
 

@@ -10,8 +10,8 @@ import os
 from array import array
 from collections import Counter, deque
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Final, final
-lazy from pathlib import Path
 
 import trio
 

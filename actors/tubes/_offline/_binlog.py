@@ -16,10 +16,9 @@ lazy from pathlib import Path
 import attrs
 
 from actors.tubes._errors import import_refused
-from actors.tubes._job_store._saved_job import SavedJob
+from actors.tubes._job_store._saved_job import SavedJob, SavedState
 from lifecycle._util._struct import replace
 from transport._beanstalk import LONGEST_NAME, is_tube_name
-lazy from actors.tubes._job_store._saved_job import SavedState
 lazy from lifecycle import FileLayer
 
 FORMAT: Final = 7

@@ -5,20 +5,20 @@ All functions are blocking and read-only.
 Each record's checksum is seeded with its file's salt, so a byte-by-byte scan can find the next valid record.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, final
-lazy from pathlib import Path
 
 import attrs
 from xxhash import xxh3_64_intdigest
 
 from actors.tubes._datadir._directory import IDS, SLOTS, inspect_directory, lock_for_reading, read_topology, slot_path
 from actors.tubes._datadir._ids_file import FIRST_ID, read_ids
+from actors.tubes._datadir._topology import Topology
 from actors.tubes._errors import DirectoryFailed, DirectoryOfBeanstalkd, DirectoryRefused, LogDamaged, TubesError
+from actors.tubes._job_store._saved_job import SavedJob
 from actors.tubes._wal._files import LogDirectory
-from actors.tubes._wal._reader import SegmentReader, is_zero
+from actors.tubes._wal._reader import Record, SegmentReader, is_zero
 from actors.tubes._wal._records import (
     CHANGE,
     DELETE,
@@ -37,9 +37,6 @@ from actors.tubes._wal._records import (
 )
 from actors.tubes._wal._replay import Replay, read_log
 from actors.tubes._wal._settings import LogLabel
-lazy from actors.tubes._datadir._topology import Topology
-lazy from actors.tubes._job_store._saved_job import SavedJob
-lazy from actors.tubes._wal._reader import Record
 lazy from lifecycle import FileLayer, OpenFile
 
 from ._binlog import Damage

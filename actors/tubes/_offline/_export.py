@@ -8,8 +8,8 @@ burial order for a buried job. `due` and the counters may be omitted when 0.
 
 from collections.abc import Collection, Iterator
 from contextlib import closing
-from typing import Annotated, Final, TypeAlias
-lazy from io import BufferedReader
+from io import BufferedReader
+from typing import Annotated, Final
 lazy from pathlib import Path
 
 import msgspec
@@ -25,7 +25,7 @@ EXPORT_FORMAT: Final = 1
 CHUNK_SIZE: Final = 1 << 20
 """Approximate bytes per write."""
 
-UInt32: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
+UInt32 = Annotated[int, msgspec.Meta(ge=0, le=2**32 - 1)]
 
 
 class _ExportHeader(msgspec.Struct):

@@ -2,24 +2,22 @@
 
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Final
-lazy from pathlib import Path
 
 import trio
 
 from actors.tubes._datadir._directory import open_directory, slot_path
 from actors.tubes._errors import DirectoryFailed, ImportStopped, LogFailed, TubesError, import_refused
-from actors.tubes._job_store._saved_job import restored
+from actors.tubes._job_store._saved_job import SavedJob, restored
 from actors.tubes._job_store._tube import Tube
 from actors.tubes._wal._open import open_log
 from actors.tubes._wal._settings import LogLabel, LogSettings
-from lifecycle import LocalFiles, leaves
+from lifecycle import FileLayer, LocalFiles, leaves
 from lifecycle._files._persist import ensure_directory
 lazy from actors.tubes._datadir._topology import Topology
 lazy from actors.tubes._job_store._job import Job
-lazy from actors.tubes._job_store._saved_job import SavedJob
 lazy from actors.tubes._wal._log import SlotLog
-lazy from lifecycle import FileLayer
 
 from ._binlog import Source, read_beanstalkd
 from ._export import decode_export

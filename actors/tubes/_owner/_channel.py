@@ -11,8 +11,7 @@ from actors._errors import ActorCrashed, ActorStopped
 from actors._model.core._inline import try_ask_inline
 lazy from actors._model.core._ref import Ref
 
-from ._messages import Batch, GetStats, OwnerReply
-lazy from ._messages import Envelope, SessionEvent, SessionRef
+from ._messages import Batch, Envelope, GetStats, OwnerReply, SessionEvent, SessionRef
 
 
 class OwnerChannel(ABC):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from pathlib import Path
 from typing import final
-lazy from pathlib import Path
 
 import attrs
 import trio
@@ -13,20 +13,18 @@ import trio
 from actors.tubes._datadir._directory import lock_slot, slot_path
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._job_store._pauses import Pauses
-from actors.tubes._job_store._saved_job import in_order, save
+from actors.tubes._job_store._saved_job import SavedJob, in_order, save
 from actors.tubes._wal._blocking import run_to_completion
-from actors.tubes._wal._settings import LogLabel
+from actors.tubes._wal._settings import LogLabel, LogSettings
 from actors.tubes._wal._stalls import DiskStalls
 from lifecycle._util._environment import wall_time
 lazy from actors.tubes._datadir._ids import IdSequences
 lazy from actors.tubes._datadir._topology import Topology
-lazy from actors.tubes._job_store._saved_job import SavedJob
 lazy from actors.tubes._job_store._store import TubeStore
 lazy from actors.tubes._job_store._tube import ClientState
 lazy from actors.tubes._limits import JobMemory
 lazy from actors.tubes._wal._log import SlotLog
 lazy from actors.tubes._wal._open import open_log
-lazy from actors.tubes._wal._settings import LogSettings
 lazy from lifecycle import DirectoryLock, FileLayer, RunBlocking
 
 lazy from ._messages import SessionRef

@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Final, final
 
-from actors.tubes._datadir._directory import open_directory
+from actors.tubes._datadir._directory import DataDirectory, open_directory
 from actors.tubes._datadir._fence import local_files
 from actors.tubes._datadir._ids import IdSequences
 from actors.tubes._datadir._topology import new_topology
@@ -15,7 +15,6 @@ from actors.tubes._wal._stalls import DiskStalls
 from lifecycle import LeaseExpired
 from lifecycle._lanes._draining import DrainingLane
 from lifecycle._util._logs import get_logger
-lazy from actors.tubes._datadir._directory import DataDirectory
 lazy from actors.tubes._settings import TubeSettings
 lazy from lifecycle import ServiceContext
 

@@ -4,11 +4,10 @@ import gc
 import logging
 import os
 import signal
+import socket
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
-lazy import socket
 
 import trio
 
@@ -16,20 +15,19 @@ from actors import StartFailed, open_system
 from actors._command_errors import fail
 from actors.tubes._errors import TubesError
 from actors.tubes._frontend._frontend import StandaloneFrontend
-from actors.tubes._listen import BACKLOG, close, name_of
+from actors.tubes._listen import BACKLOG, Arrivals, close, name_of
 from actors.tubes._server import Drain, TubeServer
 from lifecycle import leaves
 from lifecycle._runtime._signals import take_signals
 from lifecycle._runtime._watchdog import DeadlineWatchdog
 from lifecycle._util._logs import get_logger
-lazy from actors.tubes._listen import Arrivals
+lazy from actors.tubes._datadir._claim import claim_slots
 lazy from actors.tubes._multiprocess._server import TubeProcesses
 lazy from actors.tubes._settings import TubeSettings
-lazy from leases import LeasesError
+lazy from leases import LeasesError, open_leases
 
-if TYPE_CHECKING:
-    ServerFactory: TypeAlias = Callable[[TubeSettings], TubeServer | TubeProcesses]
-    Signals: TypeAlias = AsyncIterator[int]
+type ServerFactory = Callable[[TubeSettings], TubeServer | TubeProcesses]
+type Signals = AsyncIterator[int]
 
 _log = get_logger("tenure.tubes")
 
@@ -82,9 +80,6 @@ async def _main(
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
         if claim is None:
             return await _run(partial(make, settings), listeners, signals)
-        from actors.tubes._datadir._claim import claim_slots
-        from leases import open_leases
-
         where, ttl = claim
         status = 0
         async with trio.open_nursery() as nursery:

@@ -8,11 +8,11 @@ Test suites of clients wait only 0.1 s for the socket, so `test_startup_imports.
 
 import os
 import signal
+import socket
 import sys
 lazy import argparse
 lazy import logging
 lazy import pwd
-lazy import socket
 lazy from importlib.util import find_spec
 lazy from pathlib import Path
 lazy from typing import Any, NoReturn

@@ -13,7 +13,7 @@ from xxhash import xxh3_64_intdigest
 
 lazy from actors.tubes._job_store._job import Job
 
-from ._files import Chunk
+from ._files import Chunk, LogFile
 from ._records import (
     CHANGE,
     CHANGE_SIZE,
@@ -35,7 +35,6 @@ from ._records import (
     pack_new,
     pack_sum,
 )
-lazy from ._files import LogFile
 lazy from ._replay import Replay
 
 RESERVED_PER_JOB: Final = DELETE_SIZE + CHANGE_SIZE

@@ -7,8 +7,8 @@ import re
 from array import array
 from collections.abc import MutableSequence, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, final
-lazy from pathlib import Path
 
 import attrs
 

@@ -44,10 +44,9 @@ lazy from lifecycle import RunBlocking
 
 from ._blocking import run_to_completion
 from ._buffer import WalBuffer
-from ._files import sync_file, write_chunks
+from ._files import LogDirectory, LogFile, sync_file, write_chunks
 from ._segments import Compactor, SegmentManager
 from ._stalls import DiskStalls
-lazy from ._files import LogDirectory, LogFile
 lazy from ._replay import RecoveredLog
 lazy from ._settings import LogSettings
 

@@ -26,24 +26,21 @@ Rejected:
 """
 
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Final
-lazy from pathlib import Path
 
 from actors.tubes._datadir._fence import FencedFiles
 from actors.tubes._errors import LogFailed
-from actors.tubes._job_store._saved_job import in_order
+from actors.tubes._job_store._saved_job import SavedJob, in_order
 from lifecycle._files._persist import create_temporary
 from lifecycle._util._logs import get_logger
-lazy from actors.tubes._job_store._saved_job import SavedJob
 lazy from lifecycle import FileLayer, OpenFile
 
-from ._files import LogDirectory
+from ._files import LogDirectory, LogFile
 from ._log import SlotLog
 from ._reader import CHUNK_SIZE
 from ._records import LogHeader
-from ._replay import Replay, read_log
-lazy from ._files import LogFile
-lazy from ._replay import RecoveredLog
+from ._replay import RecoveredLog, Replay, read_log
 lazy from ._settings import LogLabel, LogSettings
 
 _log: Final = get_logger("tenure.tubes")

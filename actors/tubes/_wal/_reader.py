@@ -1,7 +1,7 @@
 """Reading and validation of one log segment. Blocking and read-only."""
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from xxhash import xxh3_64_intdigest
 
@@ -31,7 +31,7 @@ lazy from ._settings import LogLabel
 CHUNK_SIZE: Final = 1 << 18
 """Bytes per read."""
 
-Record: TypeAlias = tuple[int, int, bytes, int, int]
+type Record = tuple[int, int, bytes, int, int]
 """A record's kind, file offset, buffer, and start and end offsets in that buffer."""
 
 

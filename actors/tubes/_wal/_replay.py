@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 from functools import lru_cache
+from pathlib import Path
 from typing import final
-lazy from pathlib import Path
 
 import attrs
 
@@ -12,8 +12,8 @@ from actors.tubes._job_store._saved_job import SavedJob
 from lifecycle._util._struct import replace
 lazy from lifecycle import OpenFile
 
-from ._files import LogFile
-from ._reader import CHUNK_SIZE, SegmentReader, open_header
+from ._files import LogDirectory, LogFile
+from ._reader import CHUNK_SIZE, Record, SegmentReader, open_header
 from ._records import (
     CHANGE,
     DELETE,
@@ -29,8 +29,6 @@ from ._records import (
     unpack_id,
     unpack_job,
 )
-lazy from ._files import LogDirectory
-lazy from ._reader import Record
 
 
 @lru_cache(maxsize=1024)

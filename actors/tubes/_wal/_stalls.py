@@ -14,8 +14,8 @@ Rejected:
 """
 
 from math import inf
+from pathlib import Path
 from typing import Final, final
-lazy from pathlib import Path
 
 import trio
 

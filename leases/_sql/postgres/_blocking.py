@@ -27,11 +27,9 @@ lazy from psycopg.pq.abc import PGresult
 
 from leases._errors import StoreUnavailable
 
-from ._connection import Waits, poll_socket
-from ._pool import CANCEL_GRACE, MAX_CONNECTIONS, ConnectionPool, SharedConnections
+from ._connection import Connection, Waits, poll_socket
+from ._pool import CANCEL_GRACE, MAX_CONNECTIONS, CallKind, ConnectionPool, SharedConnections
 from ._settings import lock_timeout
-lazy from ._connection import Connection
-lazy from ._pool import CallKind
 
 _MIN_TIMEOUT: Final = 1.0
 """Seconds that a statement gets, even if the caller's deadline is closer."""

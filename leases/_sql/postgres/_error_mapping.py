@@ -6,6 +6,7 @@ from typing import Final
 
 from leases._errors import (
     CertificateRefused,
+    LeasesError,
     LoginRefused,
     NotAStore,
     OutcomeUnknown,
@@ -16,7 +17,6 @@ from leases._errors import (
     StoreUnavailable,
     StoreUrlInvalid,
 )
-lazy from leases._errors import LeasesError
 
 lazy from ._url import PostgresUrl
 

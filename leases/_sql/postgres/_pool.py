@@ -13,11 +13,10 @@ from lifecycle._util._environment import new_random
 from lifecycle._util._shielded_cleanup import shielded_cleanup
 
 from ._connect import connect
-from ._connection import StatementTimedOut, Waits
+from ._connection import Connection, StatementTimedOut, Waits
 from ._error_mapping import StatementFailed, statement_error
 from ._listener import Listener
 from ._settings import lock_timeout
-lazy from ._connection import Connection
 lazy from ._url import PostgresUrl
 
 CallKind = Literal["renewal", "ordinary", "bulk"]

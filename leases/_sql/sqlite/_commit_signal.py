@@ -19,7 +19,7 @@ def open_inotify(path: bytes, events: int) -> int:
     if sys.platform != "linux":
         raise OSError(f"inotify is not available on {sys.platform}")
     try:
-        import ctypes
+        import ctypes  # noqa: PLC0415 (it may be missing)
     except ImportError as error:
         raise OSError("this build of Python has no ctypes") from error
     libc = ctypes.CDLL(None, use_errno=True)

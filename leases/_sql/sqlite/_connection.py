@@ -6,8 +6,8 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import cache
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final
-lazy from pathlib import Path
+from pathlib import Path
+from typing import Any, Final
 
 from leases._errors import NotAStore
 
@@ -15,8 +15,7 @@ from ._descriptors import create, has_ofd_locks
 from ._fork import fork_guard
 from ._locks import FileLocks
 
-if TYPE_CHECKING:
-    SqlParameters = Sequence[object] | Mapping[str, object]
+type SqlParameters = Sequence[object] | Mapping[str, object]
 
 _MAX_ROWS: Final = 256 if sqlite3.sqlite_version_info >= (3, 32) else 64  # Older versions allow 999 parameters.
 

@@ -7,8 +7,8 @@ and closing an inherited one could roll back the parent's transaction or delete 
 import os
 from collections.abc import Generator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Final
-lazy from pathlib import Path
 
 from leases._errors import NotAStore
 from lifecycle._util._inherited_run import leak

@@ -21,9 +21,8 @@ from leases._errors import CertificateRefused, LoginRefused, StoreClosed
 from leases._net._dial import StoreDialer
 
 from ._errors import CommandUnconfirmed, PrimaryChanged, RedisConnectFailed, is_from_replica
-from ._stream import AnyioStream, RedisConnection
+from ._stream import AnyioStream, Command, RedisConnection
 lazy from ._sentinel import PrimaryLocator
-lazy from ._stream import Command
 lazy from ._url import RedisUrl
 
 CONNECT_TIMEOUT_FRACTION = 0.5

@@ -16,8 +16,7 @@ from lifecycle._util._rate_limited_log import RateLimitedLog
 
 from ._errors import CommandUnconfirmed, RedisConnectFailed, connect_error, reply_error
 from ._pool import ConnectionPool
-from ._url import RedisUrl
-lazy from ._url import SentinelSettings
+from ._url import RedisUrl, SentinelSettings
 
 _POLL_INTERVAL = 1.0  # seconds
 _FAILOVER_POLL_INTERVAL = 0.05  # seconds, while a write waits for the result of a failover

@@ -25,10 +25,9 @@ from leases._store._payload_frame import FORMAT, UnreadablePayload
 from leases._store._payload_validation import check_names, check_values
 from leases._store._validation import check_binding, check_lease_id, check_lease_ids, check_prefix, check_ttl
 from leases._store._values import LeaseGrant, LeaseInfo, StoreLimits
-from leases.payload._store import PayloadUsage
+from leases.payload._store import Parts, PayloadUsage
 from lifecycle._util._background import running
 from lifecycle._util._thread_limit import on_thread_limit
-lazy from leases.payload._store import Parts
 
 from ._record import CHUNK_SIZE, MAX_INLINE, EncodedValue, PartAssembler, ValueDescriptor, restore_parts
 from ._scripts import CHECK, CLEAR, DELETE, GRANT, KEEP_ALIVE, PUT, TIME_TO_LIVE

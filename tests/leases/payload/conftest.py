@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
-lazy from leases import PayloadStore
+from leases import PayloadStore
 
 from ._backends import REAL, VIRTUAL, Backend
 from ._redis import RedisServer

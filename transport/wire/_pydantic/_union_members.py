@@ -12,7 +12,7 @@ from collections.abc import Callable, Set
 from contextlib import suppress
 from datetime import time
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 lazy from pydantic import PydanticSchemaGenerationError, TypeAdapter
@@ -22,7 +22,7 @@ from transport.wire._builtins import SEQUENCES, type_of
 from ._classes import classes_of, is_model, is_root_model
 from ._compare import fields_of
 
-Marker: TypeAlias = dict[str, Any]
+type Marker = dict[str, Any]
 
 _ARRAYS: Final = (*SEQUENCES, deque)
 

@@ -13,12 +13,10 @@ from actors._jobs.etcd._queues import channel_options
 from actors._jobs.registry._definition import ENTITY_PREFIX
 from actors._jobs.table._open import open_job_store
 from actors._jobs.table._transfers import sources
-from actors._jobs.table._values import UNFINISHED, WORKER_TTL
-from actors.mq import ChannelSettings, open_channels
+from actors._jobs.table._values import UNFINISHED, WORKER_TTL, QueueRecord, StoredJob
+from actors.mq import ChannelClient, ChannelSettings, open_channels
 from actors.mq._transfer._lock import LockLost, hold_transfer_lock
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import QueueRecord, StoredJob
-lazy from actors.mq import ChannelClient
 lazy from leases import CoordinationStore
 
 from ._transfer import Transfer, exported_settings, import_settings

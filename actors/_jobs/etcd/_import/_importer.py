@@ -28,6 +28,8 @@ lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._jobs.table._protocol import JobStore
 lazy from actors._store_context import StoreContext
 
+lazy from ._transfer import import_queue  # Most stores have no channels, and this imports `actors.mq`.
+
 INTERVAL: Final = 30.0
 """Seconds between passes. A pass takes two store calls if no job has a channel."""
 
@@ -74,8 +76,6 @@ class Importer:
         for queue, job in self._jobs.items():
             is_interrupted = not held.isdisjoint(sources(queue))
             if queue in channels or is_interrupted:
-                from ._transfer import import_queue  # Most stores have no channels, and this imports `actors.mq`.
-
                 try:
                     await import_queue(self._stores, self._table, job, channels.get(queue), is_interrupted)
                 except (LeasesError, ActorError) as error:

@@ -36,7 +36,7 @@ import msgspec
 from actors._jobs._queues import failover_time
 from actors._jobs.etcd._queues import arguments_in, channel_options
 from actors._jobs.table._transfers import Marker, committed_token, marker_key, sources
-from actors._jobs.table._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, State, StoredJob
+from actors._jobs.table._values import ISOLATE_AFTER, MAX_KEY_BYTES, AttemptRecord, QueueRecord, State, StoredJob
 from actors.mq import ChannelNotFound, ChannelSettings, DeadLetterInfo, PayloadDamaged
 from actors.mq._channel._settings import DEFAULT_DELIVERIES, FORMER_DEAD_LETTERS, UNLIMITED
 from actors.mq._job_queues._conversion import (
@@ -48,8 +48,8 @@ from actors.mq._job_queues._conversion import (
     operator_settings,
 )
 from actors.mq._open import borrowing
-from actors.mq._payload._codec import SECRET_HEADER, pack, unpack
-from actors.mq._transfer._lock import LockLost, hold_transfer_lock
+from actors.mq._payload._codec import SECRET_HEADER, Scalar, pack, unpack
+from actors.mq._transfer._lock import LockLost, TransferLock, hold_transfer_lock
 from actors.mq._transfer._message import StoredMessage
 from actors.mq._transfer._reader import MessageReader
 from actors.mq._transfer._survey import stored_settings, subs_with_messages
@@ -57,10 +57,7 @@ from actors.mq._transfer._writer import MessageWriter
 from leases import NO_LEASE, Compare, Put
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._jobs.table._protocol import JobStore
-lazy from actors._jobs.table._values import QueueRecord
 lazy from actors._store_context import StoreContext
-lazy from actors.mq._payload._codec import Scalar
-lazy from actors.mq._transfer._lock import TransferLock
 
 MIN_SKEW: Final = 1.0
 """Seconds by which the clocks of the store and of this process must differ before due times are converted."""

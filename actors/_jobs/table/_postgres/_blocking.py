@@ -18,14 +18,12 @@ lazy from leases._sql.postgres._connection import Connection
 
 from .._blocking import cutoff
 from .._control import run_blocking
-from .._values import Inserted
+from .._values import Inserted, NewJob
 from ._control import PostgresControl
 from ._hints import Hints
 from ._schema import SELECT_FORMAT
-from ._store import check_format, open_jobs
-lazy from .._values import NewJob
+from ._store import PostgresJobs, check_format, open_jobs
 lazy from ._encoding import Reader
-lazy from ._store import PostgresJobs
 
 
 @final

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 from leases._sql.postgres._settings import PLANNER_CLAUSE
 
 from .._control import WHOLE
-from .._values import FORMAT
+from .._values import FORMAT, NewJob
 from ._control_routines import FIND
 from ._encoding import text
 from ._insert import LOCK_QUEUE, PLACE, RECORD_ROOM, at_sql, delays_of
@@ -39,7 +39,6 @@ from ._sql import (
     sized,
 )
 from ._unique import MAX_GUARDS, MAX_PAUSES, PAUSE, duplicates, guard, is_used, with_key
-lazy from .._values import NewJob
 
 
 class Location(NamedTuple):

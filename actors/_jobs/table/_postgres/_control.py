@@ -8,13 +8,24 @@ from typing import Final, Protocol, final
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, double, double_array
 
 from .. import _values
-from .._control import SELECTIONS, UNFINISHED_STATES, WHOLE, QueueOverview, add_totals
+from .._control import (
+    SELECTIONS,
+    UNFINISHED_STATES,
+    WHOLE,
+    Action,
+    JobDetails,
+    JobState,
+    JobSummary,
+    Position,
+    QueueOverview,
+    Release,
+    add_totals,
+)
 from . import _control_routines
 from ._admin_routines import RETRY
 from ._borrowed import RESERVE, Location
 from ._encoding import Reader, text, texts, unescape, workers_by_queue
 from ._insert import RELEASE
-lazy from .._control import Action, JobDetails, JobState, JobSummary, Position, Release
 
 COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""

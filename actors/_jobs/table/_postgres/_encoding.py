@@ -13,8 +13,7 @@ lazy from psycopg.pq.abc import PGresult
 from leases._sql.postgres._binary import bigint_array, bytea_array, double_array, encoded_text_array, text_array
 
 from .._control import JobDetails
-from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, State, StoredJob, WorkerRecord, decode_attempts
-lazy from .._values import Failure
+from .._values import MAX_ATTEMPT_RECORDS, AttemptRecord, Failure, State, StoredJob, WorkerRecord, decode_attempts
 
 _NUMBER: Final = Struct("!q")
 _JOB: Final = Struct("!dddiihh?")  # at, enqueued_at, scheduled_at, failures, crashes, state, rank, holds

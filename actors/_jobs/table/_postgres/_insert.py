@@ -15,7 +15,7 @@ from leases._sql.postgres._binary import bigint, bigint_array, bytea_array, doub
 from leases._sql.postgres._settings import PLANNER_CLAUSE
 
 from .._commit_waits import RANK_IN_INSERT
-from .._values import COUNT_EVERY, TIE_GAP, Inserted
+from .._values import COUNT_EVERY, TIE_GAP, Inserted, NewJob
 from ._encoding import Reader, optional_texts, text, texts
 from ._floors import LOOK_BACK
 from ._hints import JOB_CHANNEL
@@ -38,7 +38,6 @@ from ._sql import (
     sized,
 )
 from ._unique import duplicates, is_unguarded, is_used
-lazy from .._values import NewJob
 
 RECOUNT_FREELY: Final = 10_000
 _PAUSE_PER_JOB: Final = 3e-6

@@ -14,7 +14,17 @@ lazy from leases._sql.postgres._pool import CallKind, ConnectionPool
 lazy from leases.postgres._session import Session
 
 from .. import _values
-from .._values import HeldJob, Inserted, QueueRecord
+from .._values import (
+    Cleanup,
+    HeldJob,
+    Inserted,
+    NewJob,
+    QueueDeclaration,
+    QueueRecord,
+    State,
+    StoredJob,
+    WorkerDeclaration,
+)
 from . import _admin_routines
 from ._cleanup import Cleaner
 from ._control import COUNTING_TIME, RETRY_STEP, PostgresControl
@@ -37,7 +47,6 @@ from ._worker import PostgresWorker
 lazy from .._control import JobDetails
 lazy from .._ends import EndMessage
 lazy from .._protocol import WorkerSession
-lazy from .._values import Cleanup, NewJob, QueueDeclaration, State, StoredJob, WorkerDeclaration
 
 STEP: Final = 1000
 """The most jobs that one transaction changes for an operator."""

@@ -1,31 +1,26 @@
 """One worker's calls to the job table on PostgreSQL, and how it finds new jobs: by hints, and by polling."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from math import inf
 from struct import Struct
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 import trio
 
 from leases import LeasesError
 from leases._sql.postgres._binary import bigint, bigint_array, boolean, bytea_array, double, double_array, text_array
-from leases._sql.postgres._pool import MAX_CONNECTIONS
+from leases._sql.postgres._pool import MAX_CONNECTIONS, CallKind
 from lifecycle._util._logs import get_logger
-lazy from leases._sql.postgres._pool import CallKind
 
 from .._ends import success_json
-from .._values import WORKER_TTL, Beat, ClaimedJob, RateWait, State, Survey
+from .._values import WORKER_TTL, Beat, ClaimedJob, RateWait, Settlement, State, Survey, WorkerDeclaration
 from . import _floors, _worker_routines
 from ._control_routines import CANCELLED_CLAIMS
 from ._encoding import Reader, failure_json, optional_texts, text, texts, unescape
-from ._floors import WHOLE_QUEUE, Floors
+from ._floors import WHOLE_QUEUE, Floors, Range
 from ._hints import JOB_CHANNEL, NO_WINDOW, WINDOW
-lazy from .._values import Settlement, WorkerDeclaration
-lazy from ._floors import Range
 lazy from ._store import PostgresJobs
 
 BEAT_INTERVAL: Final = 5.0
@@ -56,7 +51,7 @@ _PACE: Final = Struct("!?dq")  # whether the rate limit is used up, and the fiel
 _HOLDER: Final = Struct("!hd")  # state, at
 _CLAIM: Final = Struct("!hddiii?ii")  # rank, at, scheduled_at, runs, failures, crashes, holds, two sizes
 
-_Heads: TypeAlias = dict[str, tuple[int, float]]
+type _Heads = dict[str, tuple[int, float]]
 """The rank and the time of each queue's first job."""
 
 _log = get_logger("tenure.app")

@@ -7,17 +7,15 @@ from math import inf
 from typing import Final
 
 from actors._jobs.table import _values
-from actors._jobs.table._values import Cleanup, QueueRecord
-lazy from actors._jobs.table._values import State, StoredJob
+from actors._jobs.table._values import Cleanup, QueueRecord, State, StoredJob
 
 from ._ends import report_ends
 from ._listing import NAMED_QUEUES
 from ._locks import admit, pass_on
 from ._rows import JOB_COLUMNS, page_of, stored_job
 from ._schema import BLOCKED, FAILED, HELD, INCOMING, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
-from ._transaction import STEP
+from ._transaction import STEP, JobTransaction
 from ._workers import by_queue
-lazy from ._transaction import JobTransaction
 
 FAILED_JOBS: Final = f"FROM tenure_jobs INDEXED BY tenure_jobs_failed WHERE state = {FAILED} AND queue = ?"
 _DELETION_ORDER: Final = (BLOCKED, SCHEDULED, READY, SUSPECT, RUNNING)

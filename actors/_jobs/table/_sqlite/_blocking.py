@@ -14,13 +14,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, cast, final
 
 from actors._jobs.table._blocking import cutoff, signals_blocked
-from actors._jobs.table._values import Inserted
+from actors._jobs.table._values import Inserted, NewJob
 from leases import LeasesError, NotAStore, OutcomeUnknown, StoreUnavailable
 from leases._sql.sqlite._error_mapping import is_locked, store_error
 from leases._sql.sqlite._fork import is_inherited
 from leases.sqlite._database import Database
 from lifecycle._util._environment import id_random
-lazy from actors._jobs.table._values import NewJob
 lazy from leases._sql.sqlite._url import SqliteUrl
 
 from ._control import SqliteControl
@@ -28,8 +27,7 @@ from ._file import MAX_STATEMENT_BYTES, begin, send_signal
 from ._insert import insert_all, insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, create_tables, has_tables
 from ._subprocess import call_in_subprocess
-from ._transaction import BEAT_INTERVAL
-lazy from ._transaction import JobTransaction
+from ._transaction import BEAT_INTERVAL, JobTransaction
 
 # In seconds. SQLite's lock has no wait queue, so a process that keeps writing must pause to let others in.
 _MIN_LOCK_RETRY: Final = 0.001

@@ -1,23 +1,26 @@
 """The SQL that finds, claims and settles jobs. No statement reads a job that is delayed, finished or not asked for."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 from typing import Final, NamedTuple
 from zlib import crc32
 
 from actors._jobs.table._commit_waits import PLACE
-from actors._jobs.table._values import AttemptRecord, ClaimedJob, decode_attempts
-lazy from actors._jobs.table._values import RateWait, Settlement, WorkerDeclaration
+from actors._jobs.table._values import (
+    AttemptRecord,
+    ClaimedJob,
+    RateWait,
+    Settlement,
+    WorkerDeclaration,
+    decode_attempts,
+)
 
 from ._ends import report_ends
 from ._locks import NEEDS_PLACE, NEWLY_DUE_STATE, admit, end_as_cancelled, pass_on
 from ._paces import claim_at_pace, refund
 from ._rows import add_crash, encode_attempts, waiting_state
 from ._schema import FAILED, IS_ACTIVE, READY, RUNNING, SCHEDULED, SUCCEEDED, SUSPECT
-from ._transaction import STEP
-lazy from ._transaction import JobTransaction
+from ._transaction import STEP, JobTransaction
 
 _IS_OWN_CLAIM: Final = f"app = ? AND id = ? AND owner = ? AND runs = ? AND +state = {RUNNING}"
 

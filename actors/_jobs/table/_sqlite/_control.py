@@ -12,12 +12,16 @@ from actors._jobs.table._control import (
     RECENT,
     RETRYING,
     WHOLE,
+    Action,
     JobDetails,
+    JobState,
+    JobSummary,
+    Position,
     QueueOverview,
+    Release,
     add_totals,
 )
 from lifecycle._util._struct import replace
-lazy from actors._jobs.table._control import Action, JobState, JobSummary, Position, Release
 
 from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, retry_one, retry_rows
 from ._insert import ensure_queue, release

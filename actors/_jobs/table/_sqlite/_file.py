@@ -4,9 +4,9 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import AbstractContextManager, suppress
+from pathlib import Path
+from sqlite3 import Connection
 from typing import Final, final
-lazy from pathlib import Path
-lazy from sqlite3 import Connection
 
 import trio
 
@@ -22,8 +22,7 @@ lazy from leases import SqliteStore
 from ._insert import insert_statement
 from ._schema import BEFORE_REPAIR, SCHEMA, check_format, create_tables, has_tables
 from ._store import SqliteJobStore
-from ._transaction import BEAT_INTERVAL, Executor, JobTransaction
-lazy from ._transaction import Presence
+from ._transaction import BEAT_INTERVAL, Executor, JobTransaction, Presence
 
 _log = get_logger("tenure.leases.sqlite")
 

@@ -8,15 +8,13 @@ from operator import itemgetter
 from typing import Any, Final
 
 from actors._jobs.table._commit_waits import RANK_IN_INSERT
-from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted
+from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted, NewJob, QueueDeclaration
 from leases._sql.sqlite._connection import execute_rows, with_rows
 lazy from actors._jobs.table._control import Release
-lazy from actors._jobs.table._values import NewJob, QueueDeclaration
 
 from ._locks import LAST_BLOCKED, LAST_BLOCKED_BY, MUST_WAIT, NEEDS_PLACE, NEWLY_DUE_STATE, admit, pass_on
 from ._schema import BLOCKED, READY, SCHEDULED
-from ._transaction import TICK
-lazy from ._transaction import JobTransaction
+from ._transaction import TICK, JobTransaction
 
 HAS_ROOM: Final = " AND waiting + scheduled + running < capacity"
 _INSERT: Final = """

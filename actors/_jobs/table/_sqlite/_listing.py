@@ -15,9 +15,16 @@ from operator import attrgetter
 from typing import Final, NamedTuple, cast
 lazy from sqlite3 import Cursor
 
-from actors._jobs.table._control import DELAY_CAUSE, JOB_STATES, SELECTIONS, STATES_WITH_WORKER, JobSummary
+from actors._jobs.table._control import (
+    DELAY_CAUSE,
+    JOB_STATES,
+    SELECTIONS,
+    STATES_WITH_WORKER,
+    JobState,
+    JobSummary,
+    Position,
+)
 from actors._jobs.table._values import decode_attempts
-lazy from actors._jobs.table._control import JobState, Position
 
 from ._rows import page_of
 from ._schema import FAILED, IS_ACTIVE, SCHEDULED, SUCCEEDED

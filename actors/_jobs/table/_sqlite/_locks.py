@@ -12,8 +12,7 @@ from actors._jobs.table._values import CLOCK_STEP, KEEP_CANCELLED
 
 from ._ends import report_ends
 from ._schema import BLOCKED, CANCELLED, DUE_STATE, INCOMING, IS_ACTIVE, SCHEDULED, SUSPECT
-from ._transaction import TICK
-lazy from ._transaction import JobTransaction
+from ._transaction import TICK, JobTransaction
 
 NEWLY_DUE_STATE: Final = f"CASE WHEN lock_key IS NULL OR holds THEN {DUE_STATE} ELSE {INCOMING} END"
 

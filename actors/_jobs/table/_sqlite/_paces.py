@@ -4,8 +4,7 @@ import json
 from collections.abc import Callable
 from math import inf
 
-from actors._jobs.table._values import PACE_SLACK, RateWait
-lazy from actors._jobs.table._values import ClaimedJob, WorkerDeclaration
+from actors._jobs.table._values import PACE_SLACK, ClaimedJob, RateWait, WorkerDeclaration
 
 lazy from ._transaction import JobTransaction
 

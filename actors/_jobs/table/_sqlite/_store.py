@@ -7,17 +7,12 @@ from typing import Final, final
 
 import trio
 
-from actors._jobs.table._values import Inserted, Survey
-from lifecycle._util._wall_clock import step_check_interval
-lazy from actors._jobs.table._control import JobDetails
-lazy from actors._jobs.table._ends import EndMessage
-lazy from actors._jobs.table._memory import MemoryTables
-lazy from actors._jobs.table._protocol import WorkerSession
-lazy from actors._jobs.table._values import (
+from actors._jobs.table._values import (
     Beat,
     ClaimedJob,
     Cleanup,
     HeldJob,
+    Inserted,
     NewJob,
     QueueDeclaration,
     QueueRecord,
@@ -25,14 +20,19 @@ lazy from actors._jobs.table._values import (
     Settlement,
     State,
     StoredJob,
+    Survey,
     WorkerDeclaration,
 )
+from lifecycle._util._wall_clock import step_check_interval
+lazy from actors._jobs.table._control import JobDetails
+lazy from actors._jobs.table._ends import EndMessage
+lazy from actors._jobs.table._memory import MemoryTables
+lazy from actors._jobs.table._protocol import WorkerSession
 
 from . import _admin, _claims, _insert, _transfers, _workers
 from ._admit import admit
 from ._control import SqliteControl
-from ._transaction import STEP, TICK
-lazy from ._transaction import Executor, Presence
+from ._transaction import STEP, TICK, Executor, Presence
 
 # All in seconds.
 _DUE_MARGIN: Final = 0.001

@@ -6,10 +6,9 @@ from heapq import merge
 from itertools import islice
 from typing import Final
 
-from actors._jobs.table._values import UNFINISHED, HeldJob, State
+from actors._jobs.table._values import UNFINISHED, HeldJob, State, StoredJob
 from lifecycle._util._struct import replace
 lazy from actors._jobs.table._control import JobDetails
-lazy from actors._jobs.table._values import StoredJob
 
 from ._admin import page
 from ._insert import ensure_queue, find_unique

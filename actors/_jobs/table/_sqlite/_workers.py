@@ -4,14 +4,20 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from actors._jobs.table._values import ISOLATE_AFTER, MAX_SUSPECT_DELAY, WORKER_TTL, Beat, WorkerRecord, decode_attempts
-lazy from actors._jobs.table._values import WorkerDeclaration
+from actors._jobs.table._values import (
+    ISOLATE_AFTER,
+    MAX_SUSPECT_DELAY,
+    WORKER_TTL,
+    Beat,
+    WorkerDeclaration,
+    WorkerRecord,
+    decode_attempts,
+)
 
-from ._claims import look, promote
+from ._claims import Findings, look, promote
 from ._locks import end_as_cancelled
 from ._rows import add_crash, encode_attempts
 from ._schema import DUE_STATE, IS_ACTIVE, PACES, READY, RUNNING, SCHEDULED
-lazy from ._claims import Findings
 lazy from ._transaction import JobTransaction
 
 # Without the plus, the planner would read all jobs of the app.

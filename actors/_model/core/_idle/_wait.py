@@ -24,8 +24,7 @@ from actors._model.core._current import CURRENT, current_cell
 from lifecycle._util._logs import get_logger
 lazy from actors._model.core._system_core import SystemCore
 
-from ._work import describe_work, is_busy, is_caller_work, runners_of
-lazy from ._work import Runner
+from ._work import Runner, describe_work, is_busy, is_caller_work, runners_of
 
 LONG_WAIT: Final = 1.5
 """Seconds from which an interrupted wait is logged. A progress display may interrupt one every second."""

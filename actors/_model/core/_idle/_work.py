@@ -8,7 +8,7 @@ Rejected:
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import trio
 
@@ -24,7 +24,7 @@ from lifecycle._util._text import counted
 from lifecycle._util._tracebacks import application_frame
 lazy from actors._model.core._system_core import SystemCore
 
-Runner: TypeAlias = Cell | TaskHandle[Any]
+type Runner = Cell | TaskHandle[Any]
 """An actor, or a `start_service` task."""
 
 MAX_DESCRIBED: Final = 10

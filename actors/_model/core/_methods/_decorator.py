@@ -12,7 +12,6 @@ from typing import (
     NoReturn,
     ParamSpec,
     Protocol,
-    TypeAlias,
     TypeVar,
     final,
     overload,
@@ -21,10 +20,9 @@ from typing import (
 import trio
 
 from actors._model.core._message import Request
-from actors._model.core._raises import check_raises, declare
+from actors._model.core._raises import ErrorClasses, check_raises, declare
 from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class
 from lifecycle._util._callables import name_of, read_signature
-lazy from actors._model.core._raises import ErrorClasses
 lazy from actors._model.core._reply import DeferredReply
 
 from ._message_class import Call, derive, fields_of
@@ -36,8 +34,8 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 if TYPE_CHECKING:
-    _Async: TypeAlias = Coroutine[Any, Any, R]
-    _Reply: TypeAlias = R | DeferredReply[R]
+    type _Async[T] = Coroutine[Any, Any, T]
+    type _Reply[T] = T | DeferredReply[T]
 
     class MethodCall(Call[A_contra], Request[R], Generic[A_contra, P, R]):
         """The message of a method, as type checkers see it."""

@@ -1,7 +1,5 @@
 """Build the handlers for the `@method`s of an actor or entity class, and refuse methods that could not work."""
 
-from __future__ import annotations
-
 import inspect
 from abc import ABCMeta
 from collections.abc import Callable, Sequence
@@ -12,10 +10,9 @@ from typing import Any, Final, ForwardRef, NoReturn, cast, get_args, get_origin
 import attrs
 import trio
 
-from actors._model.core._raises import declare
+from actors._model.core._raises import ErrorClasses, declare
 from lifecycle._util._annotations import alternatives
 from lifecycle._util._callables import layers, read_signature
-lazy from actors._model.core._raises import ErrorClasses
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, is_optional

@@ -33,8 +33,7 @@ from contextvars import Context
 from typing import Any, Final, final
 
 import trio
-from trio.lowlevel import enable_ki_protection
-lazy from trio.lowlevel import Task
+from trio.lowlevel import Task, enable_ki_protection
 
 from actors._model.core._cell import Cell
 from actors._model.core._dispatch import dispatch_inline

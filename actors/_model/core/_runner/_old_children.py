@@ -18,11 +18,10 @@ import lifecycle
 from actors._model.core._deadlock import waiting_for_cleanup
 from actors._model.core._namespace import children_of
 from actors._model.core._recovery import work_interrupted
-from actors._model.mailbox._envelopes import is_loss
+from actors._model.mailbox._envelopes import MessageEnvelope, is_loss
 from actors._model.stopping._progress import ProgressMonitor, policy_of
 from actors._model.stopping._work import stops_own_children
 lazy from actors._model.core._cell import Cell
-lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from lifecycle import TaskGroup
 
 FIRST_POLL: Final = 0.001

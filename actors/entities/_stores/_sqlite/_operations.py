@@ -1,13 +1,12 @@
 """The operations of `EntityStore` that are the same for a SQLite file and for SQLite in memory."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from sqlite3 import Connection
 from typing import Protocol
-lazy from sqlite3 import Connection
 
 from actors.entities._stores._common import without_skipped_channels
-from actors.entities._stores._scan import scan_sqlite
+from actors.entities._stores._scan import KeyRange, Row, scan_sqlite
 lazy from actors.entities._stores._protocol import EntityId, RequestKey, StoredEntity, StoredMessage, StoredReply
-lazy from actors.entities._stores._scan import KeyRange, Row
 
 from . import _queries
 

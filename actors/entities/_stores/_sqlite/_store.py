@@ -4,17 +4,16 @@ import time
 from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
+from sqlite3 import Connection
 from typing import final
-lazy from sqlite3 import Connection
 
 from actors._jobs.table._sqlite._admit import admit
 from actors._jobs.table._sqlite._file import begin
 from actors.entities._stores._common import single_state
-from actors.entities._stores._metadata import FORMAT, adopt_count, check_metadata
+from actors.entities._stores._metadata import FORMAT, StoreMetadata, adopt_count, check_metadata
 from leases import SqliteStore
 from leases._sql.sqlite._clock import uptime
 lazy from actors._jobs.table._values import NewJob
-lazy from actors.entities._stores._metadata import StoreMetadata
 lazy from actors.entities._stores._protocol import EntityStore, Owners, Renewal, WriteBatch
 
 from . import _queries

@@ -1,7 +1,7 @@
 import math
 import random
 from collections.abc import Callable
-from typing import Any, Literal, TypeAlias, cast, get_args
+from typing import Any, Literal, cast, get_args
 
 import attrs
 import pytest
@@ -395,7 +395,7 @@ def test_jitter_is_drawn_from_the_generator_given() -> None:
 
 # Comparison with a naive oracle that keeps the full history
 
-How: TypeAlias = Literal["normal", "restart", "stop", "escalate", "resume"]
+type How = Literal["normal", "restart", "stop", "escalate", "resume"]
 FAILURES: dict[str, type[Exception]] = {
     "restart": ValueError,
     "stop": OSError,

@@ -7,8 +7,7 @@ import pytest
 from tests.leases._etcd import EtcdServer
 from tests.leases.payload._redis import RedisServer
 
-from ._children import open_site
-lazy from ._children import Site
+from ._children import Site, open_site
 
 
 @pytest.fixture(scope="session")

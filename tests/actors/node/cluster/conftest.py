@@ -1,6 +1,6 @@
 """An in-process cluster, and an etcd for the tests that need a real store."""
 
-lazy from pathlib import Path
+from pathlib import Path
 
 import pytest
 

@@ -4,8 +4,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from ._servers import KINDS, running
-lazy from ._servers import Server
+from ._servers import KINDS, Server, running
 
 
 @pytest.fixture(params=KINDS)

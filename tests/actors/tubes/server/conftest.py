@@ -4,11 +4,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from actors import System
 from tests.leases.conftest import etcd_default
-lazy from actors import System
 
-from ._servers import serving
-lazy from ._servers import Served
+from ._servers import Served, serving
 
 __all__ = ["etcd_default"]
 
