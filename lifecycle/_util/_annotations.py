@@ -1,53 +1,15 @@
-"""Read type annotations at run time: aliases, unions and the arguments of generic base classes."""
+"""Take evaluated annotations apart: aliases, unions and the arguments of generic classes and their bases."""
 
-import builtins
-import sys
 import types
 import typing
+from contextlib import suppress
 from typing import Annotated, Any, Final, TypeVar, Union, get_args, get_origin
 
 _MAX_MEMBERS: Final = 4096
 """Ends the expansion of a type alias that contains itself."""
 
 DEFINED_IN: Final = "__tenure_defined_in__"
-"""An attribute of a generated class: the class in whose body its annotations were written."""
-
-
-def evaluate(annotation: object, cls: type[object], *, include_extras: bool = True) -> Any:
-    """Resolve the strings and forward references in one annotation of `cls`. Raises whatever evaluating it raises."""
-    owner: type[object] = vars(cls).get(DEFINED_IN, cls)
-    method: object = None if owner is cls else vars(owner).get(cls.__name__)
-    cls = owner
-    module = getattr(sys.modules.get(cls.__module__), "__dict__", {})
-    scopes = cls, getattr(method, "fn", None)  # The method that defines a message may be generic too.
-    parameters = {each.__name__: each for scope in scopes for each in getattr(scope, "__type_params__", ())}
-    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
-    attributes, outer = dict(vars(cls)), {**module, **parameters}
-    if any(_is_method(value) for base in cls.__mro__ for value in vars(base).values()):
-        # A method named `list` does not hide that type in the annotations of methods.
-        attributes = {name: value for name, value in attributes.items() if not _hides_builtin(name, value)}
-        # Such a class names itself, as in `Call["Cart"]`, also where its module cannot supply that name.
-        is_local = cls.__qualname__.endswith(f"<locals>.{cls.__name__}")
-        (outer if is_local else attributes)[cls.__name__] = cls
-    # Module names come before class attributes, so that `date: date = ...` means the type.
-    return typing.get_type_hints(holder, attributes, outer, include_extras)["value"]
-
-
-def _is_method(value: object) -> bool:
-    """Return whether a class attribute is the result of `actors.method`."""
-    return hasattr(type(value), "__tenure_method__")
-
-
-def _hides_builtin(name: str, value: object) -> bool:
-    return name in vars(builtins) and hasattr(type(value), "__get__")
-
-
-def evaluate_if_possible(annotation: object, cls: type[object]) -> object:
-    """Like `evaluate`, but return the annotation itself if that fails."""
-    try:
-        return evaluate(annotation, cls)
-    except Exception:  # Its names may be imported only for type checkers.
-        return annotation
+"""An attribute of a message class that was derived from a method: the class that defines the method."""
 
 
 def is_alias(kind: object) -> bool:
@@ -69,9 +31,9 @@ def expand(kind: Any) -> Any:
         return kind.__supertype__
     if is_computed_alias(kind):
         return origin.__tenure_alias__(*get_args(kind))
-    if is_alias(origin):
-        return substitute(origin.__value__, dict(zip(origin.__type_params__, get_args(kind), strict=False)))
-    return kind.__value__ if is_alias(kind) else kind
+    if is_alias(origin or kind):
+        return substitute((origin or kind).__value__, type_arguments(kind))
+    return kind
 
 
 def alternatives(kind: object) -> tuple[Any, ...]:
@@ -106,6 +68,43 @@ def runtime_class(kind: object) -> type[Any] | None:
     return cls if isinstance(cls, type) and cls not in (Any, types.UnionType, Union, Annotated) else None
 
 
+def type_arguments(kind: Any) -> dict[Any, Any]:
+    """Return the argument, or else the default, of each type parameter of a class or an alias that has one."""
+    arguments, found = get_args(kind), dict[Any, Any]()
+    for index, parameter in enumerate(_parameters(kind)):
+        value = arguments[index] if index < len(arguments) else _default_of(parameter)
+        # A default may name earlier parameters, and Python copies it to the arguments of a class as it is.
+        if (filled := substitute(value, found)) is not typing.NoDefault:
+            found[parameter] = filled if filled != value and value is _default_of(parameter) else value
+    return found
+
+
+def _default_of(parameter: object) -> object:
+    with suppress(Exception):  # The parameter then has no value, which is reported if it needs one.
+        if isinstance(parameter, TypeVar):
+            return parameter.__default__
+    return typing.NoDefault
+
+
+def relies_on_defaults(kind: object) -> bool:
+    """Return whether a generic class or alias leaves out an argument for which it has a default."""
+    return bool(_parameters(kind)) and tuple(type_arguments(kind).values()) != get_args(kind)[: len(_parameters(kind))]
+
+
+def with_defaults(kind: Any) -> Any:
+    """Return `Page[str]` for the bare `class Page[T = str]`, and any other type unchanged."""
+    is_bare = isinstance(kind, type) and "__pydantic_generic_metadata__" not in vars(kind)
+    defaults = type_arguments(kind) if is_bare else {}
+    return kind[tuple(defaults.values())] if defaults and len(defaults) == len(_parameters(kind)) else kind
+
+
+def _parameters(kind: object) -> tuple[Any, ...]:
+    generic: Any = get_origin(kind) or kind
+    if is_alias(generic):
+        return generic.__type_params__
+    return getattr(generic, "__parameters__", ()) if isinstance(generic, type) and generic is not Union else ()
+
+
 def substitute(hint: Any, filling: dict[Any, Any]) -> Any:
     """Replace the type variables at any depth of `hint` with their values in `filling`."""
     if isinstance(hint, TypeVar):
@@ -121,7 +120,8 @@ def base_arguments(
 ) -> list[tuple[Any, ...]]:
     """Return the type arguments with which `kind` inherits from `generic`, once for each path that has them.
 
-    `resolve` receives each argument as it is written, and the class whose definition has it.
+    `resolve` receives each argument as it is written, and the class whose definition has it. If `kind` is a bare class,
+    its own type parameters stay in the result; see `with_defaults`.
     """
     cls, arguments = runtime_class(kind), get_args(kind)
     if cls is None or generic not in cls.__mro__:
@@ -131,11 +131,12 @@ def base_arguments(
     model = vars(cls).get("__pydantic_generic_metadata__", {})
     if model.get("origin"):  # Pydantic creates a subclass for `Page[int]`.
         cls, arguments = model["origin"], model["args"]
-    filling = dict(zip(getattr(cls, "__parameters__", ()), arguments, strict=False))
+    filling = type_arguments(types.GenericAlias(cls, arguments)) if arguments else {}
     found: list[tuple[Any, ...]] = []
     for base in vars(cls).get("__orig_bases__", cls.__bases__):
         origin = runtime_class(base)
         if origin is not None and generic in origin.__mro__:
-            given = tuple(substitute(resolve(one, cls), filling) for one in get_args(base))
+            written = get_args(base if origin is generic else with_defaults(base))
+            given = tuple(substitute(resolve(one, cls), filling) for one in written)
             found += base_arguments(types.GenericAlias(origin, given) if given else origin, generic, resolve)
     return found

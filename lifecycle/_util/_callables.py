@@ -4,11 +4,12 @@ Only `is_async` is certain. Code that relies on `wraps_async` must also handle t
 """
 
 import inspect
-from annotationlib import Format
 from collections.abc import Callable
 from functools import partial, partialmethod
 from types import CoroutineType, FunctionType, MethodType
 from typing import Any, Final, cast, get_origin
+
+from ._annotation_reader import read_signature
 
 _MAX_LAYERS: Final = 32
 _RUNS_EVENT_LOOP: Final = frozenset({"run", "run_until_complete", "async_to_sync"})
@@ -74,16 +75,11 @@ def name_of(fn: Any, *, qualified: bool = False) -> str:
     return name
 
 
-def read_signature(fn: Callable[..., object]) -> inspect.Signature:
-    """Return the signature of `fn` without evaluating its annotations, which may name later classes."""
-    return inspect.signature(fn, annotation_format=Format.FORWARDREF)
-
-
 def own_signature(fn: Callable[..., object], *, follow_wrapped: bool = False) -> inspect.Signature:
-    """Return the signature of `fn`, or `(*args)` if Python cannot determine it."""
+    """Return the `read_signature` of `fn`, or `(*args)` if Python cannot determine it."""
     try:
-        return inspect.signature(fn, follow_wrapped=follow_wrapped)
-    except TypeError, ValueError, NameError:
+        return read_signature(fn, follow_wrapped=follow_wrapped)
+    except TypeError, ValueError:
         return inspect.Signature([inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)])
 
 

@@ -1,12 +1,12 @@
-"""Read annotations: the members of a union, the fields of a class, and the hooks that apply to a type."""
+"""Take types apart: the members of a union, the fields of a class, and the hooks that apply to a type."""
 
-import annotationlib
 import dataclasses
 import sys
 import types
 import typing
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, Flag
@@ -15,7 +15,8 @@ from uuid import UUID
 
 import attrs
 
-from lifecycle._util._annotations import evaluate, expand, is_alias, runtime_class, substitute
+from lifecycle._util._annotation_reader import Annotation, annotations_of, explain_failure
+from lifecycle._util._annotations import expand, is_alias, runtime_class, substitute, type_arguments, with_defaults
 
 from ._builtins import MAPS
 from ._custom import (
@@ -50,11 +51,6 @@ _NO_DEFAULT: Final = (attrs.NOTHING, dataclasses.MISSING)
 
 type Kind = Any
 """A type annotation, such as `int`, `list[int]` or `int | None`."""
-
-
-def own_annotations(cls: type[object]) -> dict[str, Any]:
-    """Return the annotations written in the body of `cls`. Undefined names stay strings or forward references."""
-    return annotationlib.get_annotations(cls, format=annotationlib.Format.FORWARDREF)
 
 
 class UnsupportedType(Exception):
@@ -120,7 +116,7 @@ def _check_alias(kind: Kind, enclosing: tuple[Kind, ...]) -> None:
     try:
         value = kind.__value__
     except Exception as error:
-        raise UnsupportedType(f"the type alias {kind} cannot be evaluated at run time ({error})") from error
+        raise UnsupportedType(explain_failure(error, f"the type alias {kind}")) from error
     _check_alias(value, (*enclosing, kind))
 
 
@@ -199,25 +195,42 @@ def custom_of(kind: Kind) -> CustomType | None:
 
 
 def field_kinds(kind: Kind) -> dict[str, Kind]:
-    """Return the types of the serialized fields by name. Raises `UnsupportedType` if one cannot be determined."""
+    """Return the types of the serialized fields by name. Raises `UnsupportedType` if one cannot be determined.
+
+    Encoders, decoders and schemas all get their types from here. msgspec reads a class itself, so `class_support` lets
+    it handle only those for which it gets the same types.
+    """
     if is_typed_dict(kind):
         return {name: _unqualified(hint) for name, hint in _key_kinds(kind).items()}
-    hints = class_hints(unwrap(kind))
+    annotations, kinds = _annotations_in(unwrap(kind)), dict[str, Kind]()
     for field in declared_fields(kind):
-        if field.init and field.name not in hints:  # attr.ib(type=...)
-            hints[field.name] = Any if field.type is None else _evaluate(field.name, field.type, class_of(kind))
-    return {field.name: _unqualified(hints[field.name]) for field in declared_fields(kind) if field.init}
+        if field.name in annotations and field.init:
+            kinds[field.name] = _evaluate(field.name, *annotations[field.name])
+        elif field.init:  # attr.ib(type=...)
+            written = Annotation.of(Any if field.type is None else field.type, class_of(kind))
+            kinds[field.name] = _evaluate(field.name, written, {})
+    return {name: _unqualified(one) for name, one in kinds.items()}
+
+
+def with_needed_defaults(kind: Kind) -> Kind:
+    """Return `Page[str]` for the bare `class Page[T = str]`, unless no field depends on its type parameters."""
+    if (filled := with_defaults(kind)) is kind or class_of(kind) is None:
+        return kind
+    with suppress(UnsupportedType):  # Building its codec reports that.
+        if field_kinds(filled) != field_kinds(kind[kind.__parameters__]):
+            return filled
+    return kind
 
 
 def _key_kinds(kind: Kind) -> dict[str, Kind]:
-    cls = origin_of(kind) or kind
-    filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
-    hints = own_annotations(cls)  # They include the inherited ones, with the type variables of the bases.
-    kinds = {name: substitute(_evaluate(name, hint, cls), filling) for name, hint in hints.items()}
+    cls, filling = origin_of(kind) or kind, type_arguments(kind)
+    own = annotations_of(cls)  # They include the inherited ones, with the type variables of the bases.
+    inherited: dict[str, Kind] = {}
     for base in filter(is_typed_dict, getattr(cls, "__orig_bases__", ())):
-        written, inherited = own_annotations(origin_of(base) or base), _key_kinds(substitute(base, filling))
-        kinds |= {name: one for name, one in inherited.items() if hints[name] == written[name]}
-    return kinds
+        written = annotations_of(origin_of(base) or base)
+        kinds = _key_kinds(substitute(base, filling))
+        inherited |= {name: one for name, one in kinds.items() if own[name].is_same(written[name])}
+    return {name: inherited[name] if name in inherited else _evaluate(name, one, filling) for name, one in own.items()}
 
 
 def sent_fields(kind: Kind) -> list[str]:
@@ -257,23 +270,21 @@ def declared_fields(kind: Kind) -> tuple[Any, ...]:
     return tuple(attrs.fields(cls)) if attrs.has(cls) else dataclasses.fields(cls)
 
 
-def class_hints(kind: Kind) -> dict[str, Kind]:
-    """Return the annotations of a class and its bases, with generic arguments substituted."""
+def _annotations_in(kind: Kind) -> dict[str, tuple[Annotation, dict[Any, Kind]]]:
+    """Return the annotations of a class and its bases, each with the type arguments of the class that has it."""
     cls = origin_of(kind) or kind
     if not isinstance(cls, type) or cls in (object, typing.Generic, typing.Protocol) or is_model(cls):
         return {}
-    filling: dict[Any, Kind] = dict(zip(getattr(cls, "__parameters__", ()), arguments_of(kind), strict=False))
-    found: dict[str, Kind] = {}
+    filling = type_arguments(kind)
+    found: dict[str, tuple[Annotation, dict[Any, Kind]]] = {}
     for base in reversed(cls.__dict__.get("__orig_bases__", cls.__bases__)):
         if origin_of(base) not in (typing.Generic, typing.Protocol):
-            found |= class_hints(substitute(base, filling))
-    return found | {
-        name: substitute(_evaluate(name, hint, cls), filling) for name, hint in own_annotations(cls).items()
-    }
+            found |= _annotations_in(substitute(base, filling))
+    return found | {name: (one, filling) for name, one in annotations_of(cls).items()}
 
 
-def _evaluate(name: str, annotation: object, cls: type[object]) -> Kind:
+def _evaluate(name: str, annotation: Annotation, filling: dict[Any, Kind]) -> Kind:
     try:
-        return evaluate(annotation, cls)
+        return substitute(annotation.evaluate(), filling)
     except Exception as error:
-        raise UnsupportedType(f"the annotation cannot be evaluated at run time ({error})", name) from error
+        raise UnsupportedType(explain_failure(error), name) from error

@@ -6,7 +6,10 @@ from typing import Any, Final
 import attrs
 import msgspec
 
-from ._annotations import Kind, class_hints, class_of, declared_fields, sent_fields
+from lifecycle._util._annotation_reader import is_read_alike_by_python
+from lifecycle._util._annotations import relies_on_defaults
+
+from ._annotations import Kind, class_of, declared_fields, sent_fields
 from ._attributes import slots_of
 from ._nodes import Support
 from ._pydantic import is_model
@@ -19,8 +22,6 @@ def class_support(kind: Kind) -> Support:
     """Return what msgspec can do with a class whose field types it supports."""
     cls = class_of(kind)
     if cls.__new__ is not object.__new__:  # Without `__new__`, a subclass of `dict` crashes the interpreter.
-        return Support.NONE
-    if not class_hints(kind).keys() >= set(sent_fields(kind)):  # msgspec does not see attr.ib(type=...).
         return Support.NONE
     needs_init = has_own_init(cls) or _caches_hash(cls) or not all(map(_is_set_directly, declared_fields(kind)))
     if needs_init or not _is_known_to_msgspec(kind):
@@ -35,6 +36,14 @@ def _is_set_directly(field: Any) -> bool:
 
 
 def _is_known_to_msgspec(kind: Kind) -> bool:
+    """Return whether msgspec, which reads the annotations itself, gets the types of `field_kinds`.
+
+    It does not see `attr.ib(type=...)`, ignores the defaults of type parameters, and lets members hide types.
+    """
+    cls = class_of(kind)
+    bases = [base for one in cls.__mro__ for base in vars(one).get("__orig_bases__", one.__bases__)]
+    if any(map(relies_on_defaults, (kind, *bases))) or not is_read_alike_by_python(cls, sent_fields(kind)):
+        return False
     try:
         msgspec.msgpack.Decoder(kind)
     except TypeError, NameError, NotImplementedError:

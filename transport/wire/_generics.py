@@ -103,10 +103,11 @@ def _parameterized(cls: Any, instances: list[Any]) -> Kind:
     if not getattr(cls, "__parameters__", ()) or is_model(cls):
         return cls
     found: dict[Any, list[Any]] = defaultdict(list)
-    _collect(cls, instances, found)
+    generic = cls[cls.__parameters__]  # The bare class would have the defaults of its parameters.
+    _collect(generic, instances, found)
     kinds = {one: _union_of(found[one], is_key=(one, "key") in found) for one in cls.__parameters__}
     # A `bytes` field would travel as the body, and a reader that declares `bytes | None` would see None.
-    fields = _fields_of(cls).values()
+    fields = _fields_of(generic).values()
     return cls[tuple(bytes | None if kind is bytes and one in fields else kind for one, kind in kinds.items())]
 
 

@@ -1,6 +1,5 @@
 """Parse an annotation into nodes, and refuse a type that cannot be serialized without loss."""
 
-import dataclasses
 import typing
 from collections import Counter
 from datetime import date, datetime
@@ -11,16 +10,17 @@ from uuid import UUID
 
 import msgspec
 
-from lifecycle._util._annotations import is_computed_alias, runtime_class
+from lifecycle._util._annotation_reader import explain_failure, inherited_annotations
+from lifecycle._util._annotations import is_computed_alias, relies_on_defaults, runtime_class
 
 from ._annotations import (
     SCALAR_TYPES,
     Kind,
     UnsupportedType,
     arguments_of,
-    class_hints,
     class_of,
     custom_of,
+    declared_fields,
     field_kinds,
     is_typed_dict,
     layers,
@@ -91,8 +91,9 @@ class _Parser:
         if kinds[0] is kind:
             return self._member(kind)
         target = union_of([self.parse(one) for one in kinds])
-        # msgspec does not know that `JsonValue` is `Any`, and takes a computed alias for a class of its own.
-        is_misread = target is PLAIN or any(map(is_computed_alias, layers(kind)))
+        # msgspec does not know that `JsonValue` is `Any`, takes a computed alias for a class of its own, and ignores
+        # the defaults of type parameters.
+        is_misread = target is PLAIN or any(is_computed_alias(one) or relies_on_defaults(one) for one in layers(kind))
         support = Support.NONE if is_misread else target.support
         if not isinstance(target, Union):
             return Alias(kind, support, target)
@@ -154,6 +155,7 @@ class _Parser:
         node = (TypedMap if is_typed_dict(kind) else Record)(kind, Support.NONE, cls, {}, required(kind))
         if isinstance(node, Record):
             _check_no_init_var(kind)
+            _check_not_of_trio(cls)
 
         # The fields may refer to the node. Its support is then still `NONE`, which is right for a whole cycle.
         self._nodes[_key_of(kind)] = node
@@ -234,9 +236,16 @@ def _without_items(node: Node) -> Kind:
 
 
 def _check_no_init_var(kind: Kind) -> None:
-    for name, hint in class_hints(kind).items():
-        if hint is dataclasses.InitVar or isinstance(hint, dataclasses.InitVar):
+    for name, annotation in inherited_annotations(class_of(kind)).items():
+        if "InitVar" in annotation.outer_names() and not is_model(class_of(kind)):
             raise UnsupportedType("an InitVar is not stored, so it cannot be serialized", name)
+
+
+def _check_not_of_trio(cls: type[object]) -> None:
+    """`trio.Event` and `trio.Lock` are attrs classes that take no arguments, so a new, unrelated one would arrive."""
+    is_of_trio = any(base.__module__.partition(".")[0] == "trio" for base in cls.__mro__)
+    if is_of_trio and not all(field.init for field in declared_fields(cls)):
+        raise UnsupportedType(f"{_text(cls)} belongs to the event loop of its process; send a message instead")
 
 
 def _check_hashable(kind: Kind) -> None:
@@ -287,6 +296,10 @@ def _text(kind: Kind) -> str:
 def _unsupported_reason(kind: Kind) -> str:
     name, cls = _text(kind), runtime_class(kind)
     if isinstance(kind, TypeVar | TypeVarTuple):
+        try:
+            _ = kind.__default__
+        except Exception as error:
+            return explain_failure(error, f"the default of the type variable {kind.__name__}")
         return (
             f"the type variable {kind.__name__} has no value; in a job or a method that is generic itself, replace it "
             "with a concrete type, a union or Any; for a generic class, use a concrete type where it is declared, as "

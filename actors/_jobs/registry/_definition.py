@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import inspect
 import re
-import typing
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
@@ -23,7 +22,8 @@ from actors._errors import DoNotRetry, InvalidSetting
 from actors._jobs._retry import MAX_DELAY
 from actors._model.supervision._backoff import Backoff
 from actors._workers._failures import VALID_PAUSE_ON, PauseOn, is_pause_on
-from lifecycle._util._callables import call_target, layers, read_signature, wraps_async
+from lifecycle._util._annotation_reader import Annotation, explain_failure, read_signature
+from lifecycle._util._callables import call_target, wraps_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
 from transport.wire._values import UnknownFields, ValueCodec, shown_value
@@ -156,7 +156,7 @@ class JobDefinition:
         annotation = read_signature(self.function).return_annotation
         if annotation is inspect.Signature.empty:
             raise InvalidSetting(f"Job {self.name} has keep_result, so it needs a return annotation, as in `-> str`")
-        kind = _evaluate(annotation, self.function, f"Invalid result of job {self.name}")
+        kind = _evaluate(annotation, f"Invalid result of job {self.name}")
         # The result of a request wraps a reply, which has a limit of its own.
         return ResultCodec(self.name, kind, MAX_ARGUMENT_BYTES if self.is_request else MAX_RESULT_BYTES)
 
@@ -182,11 +182,11 @@ class JobDefinition:
         except ValueError as error:
             raise ValueError(f"The result of job {self.name} {id} does not match its type: {error}") from None
 
-    @property
+    @cached_property
     def returns_none(self) -> bool:
         """Whether its function is annotated with `-> None`."""
         annotation = read_signature(self.function).return_annotation
-        return annotation is None or annotation is type(None) or (isinstance(annotation, str) and annotation == "None")
+        return annotation is not inspect.Signature.empty and annotation.outer_names() in ({"None"}, {"NoneType"})
 
     def _require(self, is_valid: bool, setting: str, expected: str) -> None:
         if not is_valid:
@@ -264,17 +264,13 @@ class Registry:
             )
 
 
-def _evaluate(annotation: object, function: Callable[..., object], prefix: str) -> Any:
-    """Return the type that an annotation of `function` names. Raises `InvalidSetting`, whose text `prefix` begins."""
-    scopes: list[dict[str, Any]] = [getattr(one, "__globals__", {}) for one in layers(function)[::-1]]
-    scope = next(filter(None, scopes), scopes[0])
-    parameters = {each.__name__: each for one in layers(function) for each in getattr(one, "__type_params__", ())}
-    holder = type("Holder", (), {"__annotations__": {"value": annotation}})
+def _evaluate(annotation: Annotation, prefix: str) -> Any:
+    """Return the type that an annotation names. Raises `InvalidSetting`, whose text `prefix` begins."""
     try:
-        return typing.get_type_hints(holder, scope, scope | parameters, include_extras=True)["value"]
+        return annotation.evaluate()
     except Exception as error:
-        advice = "Define or import the type at module level before the job, and not only under TYPE_CHECKING."
-        raise InvalidSetting(f"{prefix}: its annotation cannot be evaluated ({error}). {advice}") from None
+        problem = explain_failure(error, "its annotation")
+        raise InvalidSetting(f"{prefix}: {problem}. A job's types must be defined before the job.") from None
 
 
 @final
@@ -287,7 +283,7 @@ class ArgumentCodec:
     def __init__(self, name: str, function: Callable[..., object]) -> None:
         self._name = name
         self._signature = read_signature(function)
-        self._codecs = {each.name: self._codec(each, function) for each in self._signature.parameters.values()}
+        self._codecs = {each.name: self._codec(each) for each in self._signature.parameters.values()}
         self.secret: str = ",".join(name for name, codec in self._codecs.items() if codec.has_secrets)
         """The parameters whose types contain a secret, with commas."""
         self._parameters = tuple(self._signature.parameters.values())
@@ -303,9 +299,9 @@ class ArgumentCodec:
         """For each parameter, a faster form of `decode_argument`. If one raises any exception, call that method."""
         self._is_plain = all(each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY) for each in self._parameters)
 
-    def _codec(self, parameter: inspect.Parameter, function: Callable[..., object]) -> ValueCodec:
+    def _codec(self, parameter: inspect.Parameter) -> ValueCodec:
         prefix = f"Invalid parameter {parameter.name!r} of job {self._name}"
-        kind = _evaluate(Any if parameter.annotation is parameter.empty else parameter.annotation, function, prefix)
+        kind = Any if parameter.annotation is parameter.empty else _evaluate(parameter.annotation, prefix)
         if parameter.kind is parameter.VAR_POSITIONAL:
             kind = GenericAlias(tuple, (kind, ...))
         elif parameter.kind is parameter.VAR_KEYWORD:

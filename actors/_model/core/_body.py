@@ -7,10 +7,11 @@ from contextlib import ExitStack
 from copy import copy
 from gc import get_referents
 from types import FunctionType, MethodType
-from typing import Any, final, get_args, get_origin, get_type_hints
+from typing import Any, final, get_args, get_origin
 
 from actors._errors import NEEDS_INBOX, InvalidSetting, NotABody
 from actors._model.mailbox._settings import Mailbox
+from lifecycle._util._annotation_reader import annotations_of, evaluate_if_possible
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import (
     call_target,
@@ -327,7 +328,14 @@ def takes_inbox(what: Any, count: int | None = None) -> bool:
 
 def _starts_with_inbox(signature: inspect.Signature) -> bool:
     first = next(iter(signature.parameters.values()), None)
-    return first is not None and (first.name == "inbox" or "Inbox" in str(first.annotation))
+    return first is not None and _is_inbox(first.name, first.annotation)
+
+
+def _is_inbox(name: str, annotation: Any) -> bool:
+    """Return whether a parameter is declared as an inbox, without evaluating its annotation."""
+    if name == "inbox" or annotation is inspect.Parameter.empty:
+        return name == "inbox"
+    return any("Inbox" in one for one in annotation.outer_names())
 
 
 def _can_take(signature: inspect.Signature, count: int) -> bool:
@@ -357,14 +365,14 @@ def _default_mailbox(what: object) -> object:
 
 def inbox_protocol(fn: Callable[..., object]) -> object:
     """Return the `M` of a function's `Inbox[M]` annotation, or `Any` if it is unknown."""
-    for layer in layers(fn, guess=passes_arguments(own_signature(fn))):
-        try:
-            hints = get_type_hints(layer) if inspect.isroutine(layer) else {}
-        except Exception:  # the annotation cannot be evaluated at run time
-            break
-        for hint in hints.values():
-            if get_origin(inbox := union_members(hint)[0]) is Inbox:
-                return get_args(inbox)[0]
+    signature = own_signature(fn)
+    first = next(iter(signature.parameters), None)
+    for layer in filter(inspect.isroutine, layers(fn, guess=passes_arguments(signature))):
+        for name, annotation in annotations_of(getattr(layer, "__func__", layer)).items():
+            if name == first or _is_inbox(name, annotation):  # A decorator may pass other arguments before it.
+                inbox, *_ = union_members(evaluate_if_possible(annotation, layer))
+                if get_origin(inbox) is Inbox:
+                    return get_args(inbox)[0]
     return Any
 
 

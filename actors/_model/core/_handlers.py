@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from actors._errors import ActorError, HandlerMissing
+from lifecycle._util._annotation_reader import annotations_of
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async_def, is_lambda, layers, resolved, wraps_async
 
@@ -284,12 +285,9 @@ def _as_function(name: str, method: Any) -> Callable[[Any, Any], Any]:
 
 
 def _returns_awaitable(method: object) -> bool:
-    """Return whether a plain `def` is annotated as returning a coroutine. Compares text, which needs no imports."""
-    try:
-        annotation = getattr(call_target(method), "__annotations__", {}).get("return")
-    except Exception:  # Python evaluates annotations here, and in the class a method may hide a type, as `list`.
-        return False
-    return str(annotation).strip("'\"").partition("[")[0].rpartition(".")[2] in ("Awaitable", "Coroutine")
+    """Return whether a plain `def` is annotated as returning a coroutine."""
+    returned = annotations_of(call_target(method)).get("return")
+    return returned is not None and not returned.outer_names().isdisjoint(("Awaitable", "Coroutine"))
 
 
 def _awaiting(fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Coroutine[Any, Any, Any]]:

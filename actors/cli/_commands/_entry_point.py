@@ -187,14 +187,13 @@ def _takes_context(target: str, function: Callable[..., object]) -> bool:
         raise InvalidEntryPoint(
             target, f"invalid signature {signature}; {SIGNATURE_HINT} as its only argument"
         ) from None
-    # Compare annotations as text: their names may be imported only under TYPE_CHECKING.
     annotation = next(iter(signature.parameters.values())).annotation
     if annotation is inspect.Parameter.empty:
         return False
-    kind = str(getattr(annotation, "__name__", annotation)).strip("'\"").rpartition(".")[2]
-    if kind not in ("System", "ServiceContext"):
+    names: set[str] = annotation.outer_names()
+    if names not in ({"System"}, {"ServiceContext"}):
         raise InvalidEntryPoint(target, f"invalid signature {signature}; {SIGNATURE_HINT}")
-    return kind == "ServiceContext"
+    return "ServiceContext" in names
 
 
 def log_start(app: App, jobs: str | None, *, is_new: bool, has_log_level: bool) -> None:

@@ -6,11 +6,12 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin
 
 import attrs
 
-from lifecycle._util._annotations import evaluate, expand, runtime_class
+from lifecycle._util._annotation_reader import annotations_of, evaluate_if_possible, inherited_annotations
+from lifecycle._util._annotations import expand, runtime_class, type_arguments
 
 
 def is_model(cls: object) -> bool:
@@ -55,7 +56,7 @@ def extra_kind(model: Any) -> Any:
     """Return the annotation of a model's extra fields, or `Any`."""
     for base in model.__mro__ if model.model_config.get("extra") == "allow" else ():
         with suppress(Exception):
-            return evaluate(base.__annotations__["__pydantic_extra__"], base)
+            return annotations_of(base)["__pydantic_extra__"].evaluate()
     return Any
 
 
@@ -65,10 +66,12 @@ def _field_annotations(cls: Any) -> list[Any]:
         return [*(field.annotation for field in cls.model_fields.values()), extra_kind(cls)]
     if cls is Sequence:  # Pydantic keeps the class of the value.
         return [tuple, deque]
-    if attrs.has(cls):
-        return [*get_type_hints(cls).values(), *(field.type for field in attrs.fields(cls))]
     has_fields = dataclasses.is_dataclass(cls) or hasattr(cls, "_fields") or hasattr(cls, "__required_keys__")
-    return [*get_type_hints(cls).values(), *getattr(cls, "__orig_bases__", ())] if has_fields else []
+    if not (has_fields or attrs.has(cls)):
+        return []
+    fields = [one for one in inherited_annotations(cls).values() if "ClassVar" not in one.outer_names()]
+    others = [field.type for field in attrs.fields(cls)] if attrs.has(cls) else getattr(cls, "__orig_bases__", ())
+    return [*(evaluate_if_possible(one, cls) for one in fields), *others, *type_arguments(cls).values()]
 
 
 @lru_cache(maxsize=1024)

@@ -21,8 +21,9 @@ import trio
 
 from actors._model.core._message import Request
 from actors._model.core._raises import ErrorClasses, check_raises, declare
-from lifecycle._util._annotations import base_arguments, evaluate_if_possible, runtime_class
-from lifecycle._util._callables import name_of, read_signature
+from lifecycle._util._annotation_reader import evaluate_if_possible, read_signature
+from lifecycle._util._annotations import base_arguments, runtime_class
+from lifecycle._util._callables import name_of
 lazy from actors._model.core._reply import DeferredReply
 
 from ._message_class import Call, derive, fields_of
@@ -49,9 +50,6 @@ if TYPE_CHECKING:
 @final
 class Method(Generic[P, T_co]):
     """The result of `@method`: a message class when read from its class, and a bound method on an instance."""
-
-    __tenure_method__ = True
-    """See `lifecycle._util._annotations.evaluate`."""
 
     def __init__(
         self, fn: Any, *, raises: ErrorClasses | None, shield: bool | None, options: dict[str, object]

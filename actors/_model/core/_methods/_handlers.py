@@ -11,8 +11,9 @@ import attrs
 import trio
 
 from actors._model.core._raises import ErrorClasses, declare
+from lifecycle._util._annotation_reader import read_signature
 from lifecycle._util._annotations import alternatives
-from lifecycle._util._callables import layers, read_signature
+from lifecycle._util._callables import layers
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, is_optional

@@ -2,14 +2,12 @@
 
 import inspect
 from collections.abc import Awaitable, Coroutine, Mapping, Sequence
-from contextlib import suppress
 from functools import update_wrapper
 from types import GenericAlias, new_class
 from typing import (
     TYPE_CHECKING,
     Any,
     Final,
-    ForwardRef,
     Generic,
     Never,
     NoReturn,
@@ -25,7 +23,8 @@ import attrs
 
 from actors._model.core._message import Request
 from actors._model.core._reply import DeferredReply
-from lifecycle._util._annotations import DEFINED_IN, base_arguments, evaluate, runtime_class, union_members
+from lifecycle._util._annotation_reader import Annotation, annotate_class, evaluate
+from lifecycle._util._annotations import DEFINED_IN, base_arguments, runtime_class, union_members
 
 lazy from ._decorator import methods_of
 
@@ -142,10 +141,10 @@ def derive(
 
     # If no parameter is optional, Python itself refuses `self` as an extra argument.
     could_take_self = any(is_optional(one) and one.kind is not one.KEYWORD_ONLY for one in fields)
+    annotations = {one.name: _declared(one.annotation, owner) for one in fields}
     body: dict[str, Any] = {
         "__module__": owner.__module__,
         "__qualname__": f"{owner.__qualname__}.{name}",
-        "__annotations__": {one.name: _field_type(one.annotation) for one in fields},
         DEFINED_IN: owner,
         **attributes,
     }
@@ -154,12 +153,19 @@ def derive(
         check = refuse_actor if could_take_self and one is fields[0] else None
         # Without the alias, attrs would strip a leading underscore from the constructor's parameter.
         body[one.name] = attrs.field(
-            default=default, kw_only=one.kind is one.KEYWORD_ONLY, alias=one.name, validator=check
+            type=cast("Any", annotations[one.name].text),  # Only `help()` shows it.
+            default=default,
+            kw_only=one.kind is one.KEYWORD_ONLY,
+            alias=one.name,
+            validator=check,
         )
-    bases: list[object] = [Call, GenericAlias(Request, (_or_any(reply),))]
+    bases: list[object] = [Call, GenericAlias(Request, (_declared(reply, owner),))]
     if parameters := _type_parameters(owner):
         bases.append(cast("Any", Generic)[parameters])
-    message = attrs.frozen(new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)))
+    message = attrs.frozen(
+        new_class(name, tuple(bases), exec_body=lambda namespace: namespace.update(body)), auto_attribs=False
+    )
+    annotate_class(message, annotations)  # attrs would have evaluated them.
     has_reserved_name = any(one.name.startswith("__") for one in fields)
     if fields and not (has_reserved_name or any(map(is_optional, fields))):
         _fill_slots_directly(message, fields)
@@ -195,17 +201,9 @@ def _type_parameters(owner: type[object]) -> tuple[object, ...]:
     return tuple(dict.fromkeys(one for base in generic for one in base.__parameters__))
 
 
-def _field_type(annotation: object) -> object:
-    # cattrs would evaluate a string itself, with the fields in scope instead of the actor's attributes
-    # (`test_on_another_node`).
-    if isinstance(annotation, str):
-        with suppress(SyntaxError):  # Any text is allowed until the message has to be serialized.
-            return ForwardRef(annotation)
-    return _or_any(annotation)
-
-
-def _or_any(annotation: object) -> object:
-    return Any if annotation is inspect.Parameter.empty else annotation
+def _declared(annotation: object, owner: type[object]) -> Annotation:
+    """Return an annotation of a method of `owner`, or `Any` in place of a missing one."""
+    return Annotation.of(Any if annotation is inspect.Parameter.empty else annotation, owner).within(owner)
 
 
 def _delivered(returned: object) -> object:
