@@ -43,7 +43,7 @@ Running it:
     python -m tests.acceptance --scenario 'entities-*'   Part of it, or short scenarios by name; see --list and --help.
     python -m tests.acceptance --simulate                The long form in virtual time, where a seed replays exactly.
 
-`--seed 1 --count 10` runs ten seeds, and `--release 0676909d` runs the application on that release.
+`--seed 1 --count 10` runs ten seeds, and `--release 831c3209` runs the application on that release.
 The short option mixtures are `--scenario 'option_mixture*'`, and take about 25 s each.
 
 `make test` runs most tests of the checkers, and a few scenarios in the simulator.

@@ -5,8 +5,7 @@ like one of its own process, and returns the reply or the error as the job's res
 repeated attempt applies nothing. The caller's side is `_on_demand_ref`.
 
 Design: A request must not lose to a reminder that fell due while its caller was waiting for the store. So the job has a
-header with the length of that wait. A time would depend on the caller's clock, and an older host would refuse a new
-field of `StoredRequest`.
+header with the length of that wait. A time would depend on the caller's clock.
 """
 
 import re

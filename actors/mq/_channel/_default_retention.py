@@ -4,12 +4,12 @@ The store does all the expiring, so that nothing has to run later. While it is i
 `retention=math.inf`. The last member to leave an empty channel migrates it to short leases, and the next member to join
 migrates it back. A channel that was stored without a retention has short leases too, and migrates in the same way.
 
-These migrations begin only while there are no members, because a migration ends every member's deliveries. See
-`_migration_schedule.py` for members that find a channel on short leases and in use.
+A migration ends every member's deliveries, so the one to short leases begins only while there are no members. The one
+to long leases waits for nobody. Members that it finds are normally dead, and no later moment would be certain to come.
 
 No transaction can require that a prefix is empty. So the leaving member first records a *tentative* migration, which
 every join has to withdraw, and then looks at the members and messages again. That migration keeps the long leases'
-retention, because release 0.10.0 completes it instead of withdrawing it.
+retention, so it grants no lease that a withdrawal would leave behind.
 """
 
 from typing import Final
@@ -19,7 +19,7 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._shielded_cleanup import shielded_cleanup
 from lifecycle._util._struct import replace
 
-from ._records import MemberRecord, Meta, encode_json, read
+from ._records import Meta, encode_json, read
 from ._retention import finish_migration, plan_migration
 from ._settings import FOREVER, needs_long_leases
 lazy from ._client_context import ClientContext
@@ -27,9 +27,6 @@ lazy from ._keys import ChannelKeys
 
 RELEASE_WITHIN: Final = 3.0
 """Seconds that a leaving member has to find a channel empty and migrate it to short leases."""
-
-KEEP_WITHIN: Final = 30.0
-"""Seconds that a leaving member has to migrate a backlog to long leases."""
 
 _MAX_ATTEMPTS: Final = 3
 
@@ -67,7 +64,7 @@ async def replace_meta(context: ClientContext, item: KeyValue, meta: Meta) -> Ke
     return replace(item, value=record, mod_revision=result.revision, version=item.version + 1)
 
 
-async def has_members(context: ClientContext, keys: ChannelKeys) -> bool:
+async def _has_members(context: ClientContext, keys: ChannelKeys) -> bool:
     """Return whether a channel has members. It first removes those whose process is known to have exited."""
     members = [item for item in (await context.control.range(keys.roster)).items if item.key.startswith(keys.members)]
     monitor = context.peer_monitor
@@ -76,47 +73,35 @@ async def has_members(context: ClientContext, keys: ChannelKeys) -> bool:
 
 
 async def migrate_after_leaving(context: ClientContext, keys: ChannelKeys, own: Meta, name: str) -> None:
-    """If no member is left, let an empty channel expire, or keep one with messages. `own` is the member's record of it.
+    """If no member is left, let an empty channel expire. `own` is the member's record of it.
 
     Shielded and limited in time. A failure is logged.
     """
-    within = KEEP_WITHIN if needs_long_leases(own) else RELEASE_WITHIN
-    problem = f"no reply within {within:g} s or by the shutdown deadline"
-    with shielded_cleanup(within):
+    problem = f"no reply within {RELEASE_WITHIN:g} s or by the shutdown deadline"
+    with shielded_cleanup(RELEASE_WITHIN):
         try:
             for _ in range(_MAX_ATTEMPTS):
-                if await _migrate_if_unused(context, keys, own, name):
+                if await _migrate_if_unused(context, keys, own):
                     break
             return
         except LeasesError as error:
             problem = str(error)
-    if needs_long_leases(own):
-        text = "Left channel %s, but could not secure its messages, which expire unless a member joins within %d s: %s"
-        _log.warning(text, name, own.lifetime, problem)
-    else:
-        _log.warning("Left channel %s, but could not let it expire in case it is empty: %s", name, problem)
+    _log.warning("Left channel %s, but could not let it expire in case it is empty: %s", name, problem)
 
 
-async def _migrate_if_unused(context: ClientContext, keys: ChannelKeys, own: Meta, name: str) -> bool:
+async def _migrate_if_unused(context: ClientContext, keys: ChannelKeys, own: Meta) -> bool:
     """Return False to be called again."""
-    has_messages = await _has_messages(context, keys)
-    if has_messages and not needs_long_leases(own):
+    if await _has_messages(context, keys):
         return True
     item = await context.control.get(keys.meta)
     if item is None:
         return True
     meta = read(Meta, context.control.uid, item)
     is_same_channel = (meta.name, meta.since) == (own.name, own.since)  # A restored store may reuse the id.
-    if not is_same_channel or not meta.has_default_retention or meta.migration is not None:
+    is_kept_by_default = meta.has_default_retention and not needs_long_leases(meta) and meta.migration is None
+    if not is_same_channel or not is_kept_by_default or await _has_members(context, keys):
         return True
-    if await has_members(context, keys):
-        if has_messages and needs_long_leases(meta):
-            await _warn_unless_a_member_migrates(context, keys, meta, name)
-    elif not needs_long_leases(meta):
-        return has_messages or await _release(context, keys, item, meta)
-    elif await _has_messages(context, keys):  # Read again, because a producer may have left since.
-        await _finish(context, keys, await begin_keeping(context, item, meta))
-    return True
+    return await _release(context, keys, item, meta)
 
 
 async def _release(context: ClientContext, keys: ChannelKeys, item: KeyValue, meta: Meta) -> bool:
@@ -128,30 +113,14 @@ async def _release(context: ClientContext, keys: ChannelKeys, item: KeyValue, me
     marked = await replace_meta(context, item, tentative)
     if marked is None:
         return True
-    if await has_members(context, keys) or await _has_messages(context, keys):
+    if await _has_members(context, keys) or await _has_messages(context, keys):
         await withdraw_migration(context, marked, tentative)
         return False
     planned = await plan_migration(context, meta, max(meta.ttl, meta.empty_retention or 0))
-    await _finish(context, keys, await replace_meta(context, marked, planned))
+    if (begun := await replace_meta(context, marked, planned)) is not None:
+        await finish_migration(context, keys, begun, planned)
     return True
-
-
-async def _finish(context: ClientContext, keys: ChannelKeys, begun: KeyValue | None) -> None:
-    if begun is not None:
-        await finish_migration(context, keys, begun, read(Meta, context.control.uid, begun))
 
 
 async def _has_messages(context: ClientContext, keys: ChannelKeys) -> bool:
     return bool((await context.control.range(keys.logs, limit=1, keys_only=True)).items)
-
-
-async def _warn_unless_a_member_migrates(context: ClientContext, keys: ChannelKeys, meta: Meta, name: str) -> None:
-    control, records = context.control, (keys.producer(""), keys.consumer(""))
-    members = [item for item in (await control.range(keys.roster)).items if item.key.startswith(records)]
-    if not any(read(MemberRecord, control.uid, item).keeps_messages for item in members):
-        text = (
-            "Channel %s holds messages, and all its remaining members run release 0.10.0. It expires %d s after they "
-            "have gone, unless a member of this release is open by then. To keep it in any case, run `tenure channels` "
-            "with --retention inf."
-        )
-        context.warnings.warning(f"{name} may expire", text, name, meta.lifetime)

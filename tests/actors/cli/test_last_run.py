@@ -11,7 +11,7 @@ from actors._jobs.monitor import JobMonitor
 from actors.app import App
 from leases import NO_LEASE, open_store
 from tests._polling import until
-from tests._releases import extract_release
+from tests._releases import RELEASES, extract_release
 from tests._subprocess import ROOT, TIMEOUT
 from tests.leases._etcd import EtcdServer
 
@@ -127,13 +127,13 @@ async def serve():
     async with app.open():
         await ran.wait()
 
+assert main(["jobs", "__main__:app", "--json"]) == 0
 trio.run(serve)
-sys.exit(main(["jobs", "__main__:app", "--json"]))
 """
 
 
 @pytest.mark.system
-async def test_the_last_release_runs_beside_the_record_and_keeps_it(jobs, url, other_app, tmp_path):  # noqa: F811
+async def test_the_last_release_reads_and_replaces_the_record(jobs, url, other_app, tmp_path):  # noqa: F811
     async def last_run():
         return (await jobs("--json", target="other:app"))[0]["schedule"]["last_run"]
 
@@ -142,7 +142,8 @@ async def test_the_last_release_runs_beside_the_record_and_keeps_it(jobs, url, o
 
     async with other_app.open():
         await until(last_run)
-    before, release = await last_run(), extract_release("0676909d", tmp_path / "release")
+    before, release = await last_run(), extract_release(RELEASES[-1], tmp_path / "release")
     with trio.fail_after(TIMEOUT):
         ended = await trio.run_process([sys.executable, "-c", RELEASED, url], cwd=release, capture_stdout=True)
-    assert (json.loads(ended.stdout)[0]["name"], await last_run()) == ("nightly", before)
+    assert json.loads(ended.stdout)[0]["schedule"]["last_run"] == before
+    assert await last_run() > before

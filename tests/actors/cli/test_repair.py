@@ -186,7 +186,7 @@ def test_no_index_is_built_while_pg_restore_is_connected(tenure, database):
 
 def test_entities_are_repaired_in_a_later_schema_of_the_search_path(database):
     complete = objects(database)
-    drop(database, "tenure_entity_load", "tenure_entity_reminders")
+    drop(database, "tenure_entity_backlog", "tenure_entity_reminders")
     sql(database, "CREATE SCHEMA first")
     migrate_store(f"{database}&options=-csearch_path=first,public", None)
     assert objects(database) == complete

@@ -72,8 +72,13 @@ CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigin
 
 REPAIR: Final = Repair("tenure_entity_meta", FORMAT, _FORMAT_1 + _FORMAT_2, ROUTINES)
 
-_OUR_ROUTINES: Final = f"""pg_proc WHERE proname IN {tuple(ROUTINES)!r}
-    AND pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"""
+# Release 0.11.0 creates these if they are missing, which a role with only data privileges cannot do
+# (`test_the_release_runs_with_data_privileges_on_a_database_that_this_version_has_created`). This version does not look
+# for them, so they can go as soon as 0.11.0 need not run beside it.
+_UNUSED: Final = "tenure_entity_load", "tenure_entity_due"
+_CREATE_UNUSED: Final = "".join(f"CREATE FUNCTION {name}() RETURNS void LANGUAGE sql AS '';" for name in _UNUSED)
+
+_IN_STORE: Final = "pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"
 
 # New objects get the owner and the privileges of an old one, whoever migrates.
 _COPY_PRIVILEGES: Final = f"""
@@ -82,7 +87,8 @@ FOR command IN
         SELECT 'TABLE tenure_entity_hosts', relowner, relacl FROM pg_class WHERE oid = 'tenure_entity_states'::regclass
         UNION ALL
         SELECT 'ROUTINE ' || added.oid::regprocedure, proowner, coalesce(proacl, acldefault('f', proowner))
-        FROM pg_proc, (SELECT oid FROM {_OUR_ROUTINES}) added WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
+        FROM pg_proc, (SELECT oid FROM pg_proc WHERE proname IN {(*ROUTINES, *_UNUSED)!r} AND {_IN_STORE}) added
+        WHERE pg_proc.oid = 'tenure_entity_acquire'::regproc
     )
     SELECT format('ALTER %s OWNER TO %s', object, owner::regrole) FROM copies
     UNION ALL
@@ -103,6 +109,7 @@ MIGRATION: Final = f"""DO $migrate$ DECLARE command text; BEGIN
         FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass;
         {_FORMAT_2}
         {"".join(ROUTINES.values())}
+        {_CREATE_UNUSED}
         CREATE OR REPLACE PROCEDURE tenure_entity_acquire(INOUT epochs json, names text[]) LANGUAGE plpgsql AS $$
             BEGIN RAISE '{FENCED_RELEASE}'; END $$;
         {_COPY_PRIVILEGES}
@@ -116,7 +123,8 @@ MISSING_PRIVILEGES: Final = f"""
         unnest('{{SELECT,INSERT,UPDATE,DELETE}}'::text[]) privilege
     WHERE NOT has_table_privilege(name, privilege) AND (suffix, privilege) <> ('partitions', 'DELETE')
     UNION ALL
-    SELECT 'EXECUTE on ' || proname FROM {_OUR_ROUTINES} AND NOT has_function_privilege(oid, 'EXECUTE')"""
+    SELECT 'EXECUTE on ' || proname FROM pg_proc
+    WHERE proname IN {tuple(ROUTINES)!r} AND {_IN_STORE} AND NOT has_function_privilege(oid, 'EXECUTE')"""
 
 
 def truncation_script(partitions: int | None) -> str:
@@ -133,6 +141,7 @@ def creation_script(partitions: int | None) -> str:
         IF NOT FOUND THEN
             {_FORMAT_1}
             {_FORMAT_2}
+            {_CREATE_UNUSED}
             INSERT INTO tenure_entity_meta VALUES {new_metadata_row(partitions)!r};
         END IF;
         {REPAIR.block}

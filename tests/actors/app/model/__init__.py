@@ -7,5 +7,5 @@ transactions. `_entities` is a second model with the same profiles, for workflow
 
     python -m tests.actors.app.model --count 500                      Many seeds, as in `make soak`.
     python -m tests.actors.app.model --first 17                       Replay one.
-    python -m tests.actors.app.model --release 0676909d --first 3     Run a seed on the code of a release.
+    python -m tests.actors.app.model --release 831c3209 --first 3     Run a seed on the code of a release.
 """

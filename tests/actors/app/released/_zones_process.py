@@ -17,7 +17,7 @@ from pydantic import BaseModel
 
 from actors import Call, Child, method, one_for_one, open_system
 from actors.app import App
-from actors.entities import Entity, InvalidState
+from actors.entities import Entity
 from actors.metadata_io import open_state_file
 from actors.mq import ChannelWorker, open_channels
 
@@ -46,7 +46,6 @@ class Booking(BaseModel):
 @dataclass
 class Visits:
     times: list[datetime] = field(default_factory=list)
-    reads: int = 0
 
 
 @app.job(retries=0)
@@ -67,7 +66,6 @@ class Room(Entity[Call["Room"], Visits]):
 
     @method
     def read(self) -> list[datetime]:
-        self.state.reads += 1  # This would overwrite a state that was loaded wrongly.
         return self.state.times
 
 
@@ -103,16 +101,9 @@ async def serve(url, path):
         client = await system.enter(open_channels(url))
         worker = ChannelWorker(client, "visits", handle, max_deliveries=1, retention=inf)
         await system.supervise(one_for_one(), Child(worker))
-        try:
-            got("state", *await app.ref(Room, "a").ask(Room.read()))
-        except InvalidState:
-            report(refused="state")
-        try:
-            async with open_state_file(path, Visits) as file:
-                await file.save()
-                got("file", *file.value.times)
-        except ValueError:
-            report(refused="file")
+        got("state", *await app.ref(Room, "a").ask(Room.read()))
+        async with open_state_file(path, Visits) as file:
+            got("file", *file.value.times)
         await trio.to_thread.run_sync(sys.stdin.read)
 
 

@@ -10,7 +10,7 @@ import trio
 from actors.mq import DeliveryEnded, NoMessage, open_channels
 from leases import MemoryStore, StoreLimits
 
-from .._clients import all_payload_modes, consume, is_empty, keys_of, main_payload_modes, numbers, own_lease, take
+from .._clients import all_payload_modes, consume, is_empty, keys_of, main_payload_modes, numbers, own_lease
 
 LARGE = b"x" * 5000
 YEAR = 365 * 86_400
@@ -22,10 +22,9 @@ async def rewrite(store, key, **fields):
 
 
 async def open_older_producer(shared, process):
-    """Return a producer whose channel and member records are those of release 0.10.0."""
+    """Return a producer whose channel has the record and the short leases that release 0.10.0 gave it."""
     producer = await process.kv.open_producer("jobs", retention=90)
     await rewrite(shared.store, keys_of(producer).meta, retention=None)
-    await rewrite(shared.store, keys_of(producer).producer(producer.member), keeps_messages=False)
     return producer
 
 
@@ -201,74 +200,35 @@ async def test_members_rejoin_after_an_outage(shared, a, reading):
 
 @main_payload_modes
 @pytest.mark.parametrize("ending", ["stop", "kill"])
-async def test_older_channel_migrates_when_its_older_members_have_gone(shared, a, b, ending):
+async def test_older_channel_keeps_its_messages_from_the_first_join(shared, a, b, ending):
+    """After a kill, the record of the older member is still there. No later member leaves in an orderly way."""
     older = await open_older_producer(shared, a)
     await older.put_many([LARGE, b"small"])
-    c = await shared.process("c")
-    members = [await b.kv.open_producer("jobs"), await c.kv.open_producer("jobs"), await c.kv.open_consumer("jobs")]
-    ids = [member.member for member in (older, *members)]
-    await trio.sleep(100)
-    assert [member.member for member in (older, *members)] == ids
-    await older.aclose()
-    await trio.sleep(1)
-    await members[0].put(b"new")
-    for process in (b, c):
-        await getattr(process, ending)()
-    await trio.sleep(1000)
-    async with a.kv.consumer("jobs") as consumer:
-        assert sorted(await consume(consumer, 3)) == [b"new", b"small", LARGE]
-
-
-@pytest.mark.parametrize("seconds", [0.3, 20])
-async def test_busy_consumers_migrate_without_losing_a_delivery(shared, a, b, seconds):
-    older, got = await open_older_producer(shared, a), []
-    await older.put_many(numbers(2000))
-
-    async def work(delay):
-        await trio.sleep(delay)
-        async with b.kv.consumer("jobs") as consumer:
-            async for message in consumer:
-                await trio.sleep(seconds)
-                await message.ack()
-                got.append((message.payload, message.deliveries))
-
-    async with trio.open_nursery() as nursery:
-        for delay in (0, seconds / 2):
-            nursery.start_soon(work, delay)
-        await trio.sleep(seconds)
-        await older.aclose()
-        await trio.sleep(seconds * 30)
-        b.store.partition()
-        nursery.cancel_scope.cancel()
+    await getattr(a, ending)()
+    producer = await b.kv.open_producer("jobs")
+    await producer.put(b"new")
     await b.kill()
-    assert len(got) > 40
-    assert sorted(got) == sorted({(payload, 1) for payload, _ in got})
-    await trio.sleep(1000)
-    assert (await a.kv.channel("jobs")).messages >= 2000 - len(got)
-
-
-async def test_last_member_migrates_an_older_channel_when_it_leaves(shared, a, b):
-    older = await open_older_producer(shared, a)
-    await older.put_many([LARGE, b"small"])
-    async with b.kv.consumer("jobs") as consumer:
-        await take(consumer, 1)  # It is never idle.
-        await older.aclose()
-    await trio.sleep(1000)
-    async with a.kv.consumer("jobs") as consumer:
-        assert await consume(consumer, 2) == [LARGE, b"small"]
+    await trio.sleep(YEAR)
+    async with (await shared.process("c")).kv.consumer("jobs") as consumer:
+        assert sorted(await consume(consumer, 3)) == [b"new", b"small", LARGE]
         assert await is_empty(consumer)
 
 
-async def test_member_warns_if_it_leaves_messages_to_older_members(shared, a, b, caplog):
-    async with await open_older_producer(shared, a), b.kv.producer("jobs") as producer:
-        await producer.put(b"1")
-    assert "--retention inf" in caplog.text
+async def test_members_on_short_leases_rejoin_after_a_join_has_migrated_their_channel(shared, a, b):
+    async with await open_older_producer(shared, a) as older:
+        await older.put(LARGE)
+        await (await b.kv.open_producer("jobs")).aclose()
+        await older.put(b"later")
+    await trio.sleep(YEAR)
+    async with b.kv.consumer("jobs") as consumer:
+        assert await consume(consumer, 2) == [LARGE, b"later"]
+        assert await is_empty(consumer)
 
 
-async def test_unused_channel_keeps_its_default_if_an_older_member_rewrites_its_record(shared, a):
+async def test_unused_channel_keeps_its_default_if_it_was_stored_without_any_retention(shared, a):
     async with a.kv.producer("jobs") as producer:
         pass
-    await rewrite(shared.store, keys_of(producer).meta, empty_retention=None)
+    await rewrite(shared.store, keys_of(producer).meta, retention=None, empty_retention=None)
     async with a.kv.producer("jobs") as producer:
         await producer.put(b"1")
     await trio.sleep(1000)

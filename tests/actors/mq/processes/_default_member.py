@@ -23,7 +23,7 @@ def message(number):
 
 async def main(control, payload):
     if control.startswith("etcd"):
-        importlib.import_module("etcd3")  # The release counts this import against its first call's timeout.
+        importlib.import_module("etcd3")  # Release 0.10.0 counts this import against its first call's timeout.
     async with open_channels(control, payload=payload or None, limits=LIMITS) as client:
         await use(client)
         print("closed", flush=True)

@@ -1,4 +1,4 @@
-"""The default retention on real stores, also for a channel that a running process of a release has created."""
+"""The default retention on real stores, also beside a release and for a channel that 0.10.0 has stored."""
 
 import os
 import subprocess
@@ -12,9 +12,10 @@ import trio
 
 from actors.mq import open_channels
 from actors.testing import eventually
-from tests._releases import extract_release
+from tests._releases import RELEASES, extract_release
 from tests._subprocess import ROOT
 
+from .._clients import keys_of
 from . import _default_member
 from ._default_member import LIMITS, TTL, message
 
@@ -24,7 +25,7 @@ TIMEOUT = 60
 LAST_WITH_EXPIRING_DEFAULT = "0676909d"
 
 
-@pytest.mark.parametrize("release", [LAST_WITH_EXPIRING_DEFAULT])
+@pytest.mark.parametrize("release", RELEASES)
 @pytest.mark.parametrize("store", ["sqlite", "postgres", "etcd", "etcd-redis"])
 async def test_default_channel_keeps_its_messages(request, tmp_path, store, release):
     """The scenarios run concurrently, because they mostly wait for leases to expire."""
@@ -38,10 +39,12 @@ async def test_default_channel_keeps_its_messages(request, tmp_path, store, rele
         return control, request.getfixturevalue("redis").url if store == "etcd-redis" else ""
 
     code = extract_release(release, tmp_path / "old")
+    writer = extract_release(LAST_WITH_EXPIRING_DEFAULT, tmp_path / "writer")
     scenarios = [
         partial(outlasts_a_kill_and_expires_once_empty, new_urls()),
         partial(release_leaves_last, new_urls(), code),
-        *(partial(is_upgraded, new_urls(), code, when) for when in ("after a stop", "beside it", "after a kill")),
+        partial(release_leaves_first, new_urls(), code),
+        *(partial(keeps_stored_messages, new_urls(), writer, ending) for ending in ("stop", "kill")),
     ]
     async with open_client(new_urls()) as client:  # The first client blocks the others while it imports its libraries.
         await (await client.open_producer()).aclose()
@@ -107,29 +110,30 @@ async def outlasts_a_kill_and_expires_once_empty(urls):
         assert await client.stores.control.count("channels/") == 0
 
 
-async def is_upgraded(urls, code, upgrade):
-    """Join a channel that the release has created."""
-
-    async def has_only_a_migrated_producer():
-        channel = await client.channel("jobs")
-        return producer.member != first_member and (len(channel.producers), len(channel.consumers)) == (1, 0)
-
+async def keeps_stored_messages(urls, code, ending):
+    """Join a channel on short leases, and check that it has long ones before this member leaves."""
     async with open_client(urls) as client, holding_member(urls, code) as old:
         channel = await client.channel("jobs")
-        if upgrade == "after a stop":
+        if ending == "stop":
             await close(old)
+        else:
+            old.kill()
+            await old.wait()
         async with client.producer(channel.id) as producer:
-            first_member = producer.member
+            lease = (await client.stores.control.get(keys_of(producer).meta)).lease
+            assert (await client.stores.control.time_to_live(lease)).remaining > 1000 * TTL
             await producer.put(message(11))
-            if upgrade == "beside it":
-                await trio.sleep(1)  # The old members would have noticed the end of their leases by now.
-                await close(old)
-            elif upgrade == "after a kill":
-                old.kill()
-                await eventually(has_only_a_migrated_producer, TIMEOUT, poll=0.2)
-            await producer.put(message(12))
-        numbers = [*range(1, 10), 11, 12] if upgrade == "after a kill" else range(2, 13)
-        await assert_whole_after_ttl(client, numbers)
+        await assert_whole_after_ttl(client, range(2, 12) if ending == "stop" else [*range(1, 10), 11])
+
+
+async def release_leaves_first(urls, code):
+    """Join a channel that the release has created, without ending its deliveries."""
+    async with open_client(urls) as client, holding_member(urls, code) as old:
+        async with client.producer("jobs") as producer:
+            await producer.put(message(11))
+            await trio.sleep(1)  # The old members would have noticed the end of their leases by now.
+            await close(old)
+        await assert_whole_after_ttl(client, range(2, 12))
 
 
 async def release_leaves_last(urls, code):
