@@ -1,7 +1,6 @@
 """One node of the rolling-upgrade test of groups. Its arguments and output are those of `_upgrade_peer`.
 
-The client has more memberships than a node assumes of a peer that states no limit,
-and the server broadcasts to each group.
+The client has over 10,000 memberships, and the server broadcasts to each group.
 """
 
 import json

@@ -12,7 +12,7 @@ from opentelemetry import baggage, context
 from opentelemetry.sdk.trace import TracerProvider
 
 import actors
-from actors import Actor, ActorError, Child, Request, handles, one_for_one, open_system
+from actors import Actor, ActorError, Backoff, Child, Request, handles, one_for_one, open_system
 from actors.node import Node, NodeActor, NodeSettings
 from actors.tracing import OpenTelemetryTracer
 from actors.tubes import GetAddresses
@@ -55,7 +55,7 @@ class Book(Request[str]):
     entry: Debit | Credit
 
 
-class Ledger(Actor[Echo | Book | GetAddresses]):
+class Ledger(Actor[Echo | Book | GetAddresses | Backoff]):
     def __init__(self, opening: Credit | Refund):
         self.entries = [opening]
 
@@ -71,6 +71,10 @@ class Ledger(Actor[Echo | Book | GetAddresses]):
     @handles(GetAddresses)
     def addresses(self, msg: GetAddresses) -> tuple[str, ...]:
         return ("somewhere",)
+
+    @handles(Backoff)
+    def back_off(self, msg: Backoff) -> None:
+        self.entries.append(Refund(int(msg.max)))
 
 
 async def outcome(call):
@@ -97,6 +101,7 @@ async def call(system, address):
     ledger = await node.find("ledger", Ledger, at="server")
     ledger.tell(Echo([Refund(1)], bytes(100_000)))
     spawned = await node.spawn_on("server", Ledger, Refund(7))
+    spawned.tell(Backoff(1, max=8))  # Its module differs between the versions.
     report = {
         "source": actors.__file__,
         "echo": await outcome(ledger.ask(Echo([Credit(2)]))),
