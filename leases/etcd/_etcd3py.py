@@ -155,5 +155,6 @@ async def _blocking_socket(stream: trio.SocketStream) -> socket.socket:
 
 
 def _import() -> type[Etcd3PySession]:
-    """Resolve the lazy import, which is slow, and fails without etcd3-py."""
+    from ._etcd3py_session import Etcd3PySession  # noqa: PLC0415 (etcd3-py may be missing)
+
     return Etcd3PySession

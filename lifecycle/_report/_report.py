@@ -48,6 +48,10 @@ class BlockingTask:
     """The stack, one line per frame with the innermost last. Empty if unavailable."""
 
 
+# The `__init__` that attrs generates has a copy of the globals, in which `get_type_hints` could not find the class.
+type _Children = tuple[ShutdownReport, ...]
+
+
 @attrs.frozen(eq=False, repr=False)
 class ShutdownReport:
     """An immutable report on the shutdown of a component and its descendants. Compares by value.
@@ -71,7 +75,7 @@ class ShutdownReport:
     """Seconds from the stop request until the component finished, or until the report was created."""
     outcomes: Outcomes = NO_OUTCOMES
     """Outcomes of its own tasks and of children that finished earlier or were omitted."""
-    children: tuple[ShutdownReport, ...] = ()
+    children: _Children = ()
     children_omitted: int = 0
     """The number of children without their own node. Their tasks are counted in `outcomes`."""
     remaining: tuple[RemainingTask, ...] = ()

@@ -15,7 +15,7 @@ Rejected:
   imported it by name would show its private path.
 """
 
-import sys
+lazy from annotationlib import ForwardRef
 lazy from collections.abc import Callable
 lazy from typing import Any
 
@@ -31,7 +31,7 @@ def exported_from[E: BaseException](package: str) -> Callable[[type[E]], type[E]
     """
 
     def export(cls: type[E]) -> type[E]:
-        _resolve_annotations(cls)
+        _bind_annotations(cls)
         _defining_modules[cls] = cls.__module__
         cls.__module__ = package
         return cls
@@ -57,12 +57,12 @@ def defining_module(definition: Any) -> str:
     return _defining_modules.get(definition, module) if type(definition) is type else module
 
 
-def _resolve_annotations(cls: type[object]) -> None:
-    """Evaluate the annotations that need the defining module. `typing.get_type_hints` would look in `__module__`."""
+def _bind_annotations(cls: type[object]) -> None:
+    """Tie the annotations that are strings to the defining module. `get_type_hints` would look in `__module__`.
+
+    They are not evaluated, because that would resolve lazy imports.
+    """
     annotations: dict[str, Any] = vars(cls).get("__annotations__", {})
     for name, text in annotations.items():
         if not text.replace("None", "").islower():  # Built-in types, which most fields have, resolve in any module.
-            try:
-                annotations[name] = eval(text, vars(sys.modules[cls.__module__]))
-            except NameError:  # It is imported only for type checkers.
-                continue
+            annotations[name] = ForwardRef(text, module=cls.__module__, is_class=True)

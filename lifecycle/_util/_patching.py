@@ -7,8 +7,6 @@ from contextlib import ExitStack, contextmanager
 from types import BuiltinFunctionType
 from typing import Any, Final
 
-lazy import time_machine
-
 _TIME_MACHINE_TARGETS: Final = (
     "clock_gettime",
     "clock_gettime_ns",
@@ -39,6 +37,8 @@ def has_mocked_wall_clock() -> bool:
 @contextmanager
 def time_machine_travel(destination: float) -> Generator[Any]:
     """Travel during the block, and yield the traveler. Raises `ImportError` without time-machine."""
+    import time_machine  # noqa: PLC0415 (it may be missing)
+
     originals = [(time, name, getattr(time, name)) for name in _TIME_MACHINE_TARGETS]
     originals.append((datetime, "datetime", datetime.datetime))
     travel = time_machine.travel(destination)

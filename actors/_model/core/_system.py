@@ -1,9 +1,9 @@
 """`System`: the public interface of an actor system. Its state is in `SystemCore`."""
 
-import random
 from collections import deque
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
+from random import Random
 from typing import final, overload
 
 import trio
@@ -71,7 +71,7 @@ class System(Spawner):
         return self._core.opened_at
 
     @property
-    def random(self) -> random.Random:
+    def random(self) -> Random:
         """The generator for jitter, which the `seed` of `open_system` seeds."""
         return self._core.random
 

@@ -70,18 +70,31 @@ LAZY_IMPORTS = """
 import ast, importlib.util, sys
 from actors.net import listen
 
+def walk_code(node):  # Like `ast.walk`, without annotations.
+    yield node
+    for child in ast.iter_child_nodes(node):
+        if child not in (getattr(node, "annotation", None), getattr(node, "returns", None)):
+            yield from walk_code(child)
+
+def module_of(node, alias, package):
+    if isinstance(node, ast.Import):
+        return alias.name
+    return importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+
 loaded = dict(sys.modules)
 for name, module in loaded.items():
     if name.partition(".")[0] in ("actors", "lifecycle", "_tenure"):
         with open(module.__file__) as file:
             tree = ast.parse(file.read())
         functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-        for node in [node for function in functions for node in ast.walk(function)]:
-            if isinstance(node, ast.Import):
-                print(*(alias.name for alias in node.names if alias.name not in loaded))
-            elif isinstance(node, ast.ImportFrom):
-                target = importlib.util.resolve_name("." * node.level + (node.module or ""), module.__package__)
-                print("" if target in loaded else target)
+        code = [node for function in functions for statement in function.body for node in walk_code(statement)]
+        used = {node.id for node in code if isinstance(node, ast.Name)}
+        for node in [*code, *(node for node in tree.body if getattr(node, "is_lazy", False))]:
+            if isinstance(node, ast.Import | ast.ImportFrom):
+                for alias in node.names:
+                    is_used = not node.is_lazy or (alias.asname or alias.name).partition(".")[0] in used
+                    if is_used and (target := module_of(node, alias, module.__package__)) not in loaded:
+                        print(target)
 """
 
 

@@ -14,16 +14,15 @@ from tests._subprocess import collect, start
 pytestmark = pytest.mark.system
 
 PROGRAM = """
-import argparse, dis, os, runpy, socket, sys
+import argparse, os, runpy, socket, sys
 
-needed, scanned, disassemble = set(sys.modules), [], dis.get_instructions
-dis.get_instructions = lambda code: scanned.append(code.co_filename.split(os.sep)[-2]) or disassemble(code)
+needed = set(sys.modules)
 
 def exit_on_bind(event, _):
     if event == "socket.bind":
         modules = sorted(set(sys.modules) - needed)
         import json
-        print(json.dumps([modules, scanned]), flush=True)
+        print(json.dumps(modules), flush=True)
         os._exit(0)
 
 sys.addaudithook(exit_on_bind)
@@ -36,24 +35,23 @@ NEVER_NEEDED = {"trio", "leases", "transport", "logging", "decimal", "encodings.
 ONLY_FOR_EXISTING_DATA = {"attrs", "typing", "pathlib", "shutil", "textwrap"}
 
 
-def loaded_at_bind(entry_point: str, *flags: str) -> tuple[set[str], list[str]]:
-    """Return the imported modules, and the packages whose lazy exports were read."""
+def loaded_at_bind(entry_point: str, *flags: str) -> set[str]:
+    """Return the imported modules."""
     status, output, errors = collect(start("-c", PROGRAM + entry_point, "tubes", "-l", "127.0.0.1", "-p", "0", *flags))
     assert (status, errors) == (0, "")
-    modules, scanned = json.loads(output)
+    modules = json.loads(output)
     assert "actors.tubes._listen" in modules
-    return set(modules), scanned
+    return set(modules)
 
 
 @pytest.mark.parametrize("entry_point", [SCRIPT, MODULE], ids=["script", "module"])
 def test_socket_is_bound_before_slow_imports(entry_point: str, tmp_path) -> None:
-    modules, scanned = loaded_at_bind(entry_point, "-b", str(tmp_path), "-f", "0", "-s", "1Mi", "-V", "--slots", "4")
+    modules = loaded_at_bind(entry_point, "-b", str(tmp_path), "-f", "0", "-s", "1Mi", "-V", "--slots", "4")
     assert modules & (NEVER_NEEDED | ONLY_FOR_EXISTING_DATA) == set()
-    assert scanned == ["tubes"]
 
 
 def test_existing_data_is_checked_without_trio(tmp_path) -> None:
     open_directory(LocalFiles(), tmp_path).close()
-    modules, _ = loaded_at_bind(SCRIPT, "-b", str(tmp_path))
+    modules = loaded_at_bind(SCRIPT, "-b", str(tmp_path))
     assert "actors.tubes._datadir._directory" in modules
     assert modules & NEVER_NEEDED == set()
