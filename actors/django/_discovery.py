@@ -10,6 +10,7 @@ from typing import Final
 from django.apps import apps
 from django.utils.module_loading import module_has_submodule
 
+from lifecycle._util._imports import ordinary_imports
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import describe_error
 
@@ -22,6 +23,7 @@ _DECLARES_WORK: Final = re.compile(
 _log: Final = get_logger("tenure.app")
 
 
+@ordinary_imports()
 def discover(*, warn: bool = True) -> None:
     """Import them, but skip a library's module that fails. Raises the error of one that belongs to the project."""
     for config in apps.get_app_configs():

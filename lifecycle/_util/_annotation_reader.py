@@ -82,7 +82,7 @@ class Annotation:
         value, module = self._value, _module_of(self._owner)
         names = self._names_for_strings(module)
         if isinstance(value, _Deferred):
-            value, names = self.text, names | value.names
+            names, value = names | value.names, self.text
         return set(_outer_names(value, module, names, _MAX_DEPTH))
 
     def _names_for_strings(self, module: Mapping[str, Any]) -> dict[str, Any]:
@@ -133,10 +133,10 @@ def annotations_of(owner: Any) -> dict[str, Annotation]:
     names = _bound_names(annotate)
     found = {name: Annotation(text, _Deferred(annotate, name, names), owner) for name, text in texts.items()}
     # Keep what a decorator such as `dataclass` has evaluated, because a variable may have changed since, as in a loop.
-    if isinstance(owner, type) and (values := vars(owner).get("__annotations_cache__")) is not None:
-        members = vars(owner).keys() | values.keys()
+    if isinstance(owner, type) and (cached := vars(owner).get("__annotations_cache__")) is not None:
+        members = vars(owner).keys() | cached.keys()
         sees_member = {name for name, text in texts.items() if not members.isdisjoint(_names_in(text))}
-        return {name: found[name] if name in sees_member else Annotation.of(one, owner) for name, one in values.items()}
+        return {name: found[name] if name in sees_member else Annotation.of(one, owner) for name, one in cached.items()}
     return found
 
 
@@ -323,14 +323,18 @@ def _outer_names(kind: Any, module: dict[str, Any], names: dict[str, Any], depth
             return
         case str() | ForwardRef():
             with suppress(SyntaxError):
-                parts = [ast.parse(getattr(kind, "__forward_arg__", kind), mode="eval").body]
+                parts = [ast.parse(kind if isinstance(kind, str) else kind.__forward_arg__, mode="eval").body]
         case ast.BinOp():
             parts = [kind.left, kind.right]
         case ast.Constant():
             parts = [kind.value]
         case ast.Subscript(value=head, slice=inside):
             arguments = inside.elts if isinstance(inside, ast.Tuple) else [inside]
-            members = {"Annotated": arguments[:1], "Optional": [*arguments, None], "Union": arguments}
+            members: dict[str, list[Any]] = {
+                "Annotated": arguments[:1],
+                "Optional": [*arguments, None],
+                "Union": arguments,
+            }
             parts = members.get(getattr(head, "id", getattr(head, "attr", "")), [head])
         case ast.Name(id=name) if name in names or _is_bound(name, module):
             parts = [names[name] if name in names else module[name]]

@@ -101,7 +101,7 @@ def with_defaults(kind: Any) -> Any:
 def _parameters(kind: object) -> tuple[Any, ...]:
     generic: Any = get_origin(kind) or kind
     if is_alias(generic):
-        return generic.__type_params__
+        return tuple(generic.__type_params__)
     return getattr(generic, "__parameters__", ()) if isinstance(generic, type) and generic is not Union else ()
 
 

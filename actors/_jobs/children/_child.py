@@ -28,6 +28,7 @@ from actors._jobs.registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from actors._workers._handler import timeout_error
 from actors._workers._process import Attempt
 from lifecycle._util._callables import name_of
+from lifecycle._util._imports import ordinary_imports
 from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
@@ -105,11 +106,12 @@ def load(setup: Setup, logs: LogSettings, log_fd: int, calls_fd: int) -> Content
         cast("Any", sys.stdout).reconfigure(line_buffering=True)  # A crash would lose the buffer.
     Imports.is_in_child = True
     try:
-        for name in setup.imports:
-            if name == MAIN and setup.script is not None:
-                _import_script(*setup.script)
-            elif _exists(name):
-                import_module(name)
+        with ordinary_imports():
+            for name in setup.imports:
+                if name == MAIN and setup.script is not None:
+                    _import_script(*setup.script)
+                elif _exists(name):
+                    import_module(name)
     except BaseException as error:  # noqa: ASYNC103 (there is no Trio in this process)
         return report_error(error)  # noqa: ASYNC104
     finally:

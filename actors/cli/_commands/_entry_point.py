@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple, TypeGuard
 from _tenure.shadowing import describe_shadowing
 from actors.cli._help import CommandError, UsageError
 from lifecycle._util._callables import is_async, is_lambda, name_of, signature_of, wraps_async
+from lifecycle._util._imports import ordinary_imports
 from lifecycle._util._logs import get_logger
 from lifecycle._util._parse import backend_of, environment_variable
 from lifecycle._util._text import printable
@@ -157,8 +158,9 @@ def _load(target: str, expected: str) -> Any:
     if cwd not in sys.path:
         sys.path.insert(0, cwd)  # as for `python -m`
     try:
-        module = import_module(module_name)
-        value = getattr(module, name, None)  # A module's `__getattr__` may import more.
+        with ordinary_imports():
+            module = import_module(module_name)
+            value = getattr(module, name, None)  # A module's `__getattr__` may import more.
     except KeyboardInterrupt:
         raise
     except BaseException as error:
