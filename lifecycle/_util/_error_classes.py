@@ -15,7 +15,7 @@ Rejected:
   imported it by name would show its private path.
 """
 
-lazy from annotationlib import ForwardRef
+lazy from annotationlib import ForwardRef  # noqa: TID251 (it evaluates nothing here)
 lazy from collections.abc import Callable
 lazy from typing import Any
 
