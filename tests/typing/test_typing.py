@@ -16,6 +16,7 @@ FILES = (
     "surface.py",
     "planted.py",
     "methods_planted.py",
+    "headerless_planted.py",
     "scripts_planted.py",
     "composing_planted.py",
     "per_key_planted.py",

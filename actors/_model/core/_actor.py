@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, Protocol, Self, TypeGuard, TypeVar, overload
 
 from actors._model.mailbox._settings import Mailbox
 from lifecycle._util._annotations import base_arguments
@@ -13,8 +13,24 @@ lazy from ._context import ActorContext
 lazy from ._idle._wait import ChildProcess
 lazy from ._inbox import Inbox
 lazy from ._message import Exit
+lazy from ._methods._message_class import Call
 
-M_contra = TypeVar("M_contra", contravariant=True)
+M_contra = TypeVar("M_contra", contravariant=True, default=Never)
+
+
+class ActorFor[M](Protocol):
+    """An actor that accepts `M`, which is its header or else `Call` of its class.
+
+    A parameter that determines the type of a ref uses this, because `Actor[M]` gives `Never` if there is no header.
+    """
+
+    def accept_(self, message: M, /) -> None: ...
+
+
+class _WithHeader[A, M](Protocol):
+    """An actor of the class `A` whose header lists at most `M`. `Actor[M]` can only say "at least"."""
+
+    def header_(self, actor: A, /) -> M: ...
 
 
 class _NoContext:
@@ -34,8 +50,9 @@ class _NoContext:
 class Actor(Generic[M_contra]):
     """Base class for actors. Put `@method` above each method that others may send as a message.
 
-    The type argument lists what the actor accepts: `Call["Counter"]` for its own methods, and any other message
-    classes, each of which needs a `@handles` method. A program without annotations can leave it out.
+    Type checkers give the ref of `class Counter(Actor)` the type `Ref[Call[Counter]]`. An actor that has `@handles`
+    methods lists all that it accepts in a type argument, its *header*, as in `Actor[Call["Counter"] | Terminated]`.
+    As an annotation, a bare `Actor` stands for any actor.
 
     An actor processes one message at a time. An unhandled exception in a handler crashes it, and its supervisor decides
     what happens next. A restart creates a new instance from the factory. An instance is also a callable that takes an
@@ -85,10 +102,32 @@ class Actor(Generic[M_contra]):
     has_endless_tasks_: ClassVar[bool] = False
     """Whether its `start_service` tasks only wait for input, so that `System.wait_idle` must not wait for them."""
 
-    context: ActorContext[M_contra]
-    """The actor's interface to the system. Available in `started` and later, but not in `__init__`."""
-    if not TYPE_CHECKING:
-        context = _NoContext()
+    if TYPE_CHECKING:
+
+        @property
+        def context[M](self: ActorFor[M]) -> ActorContext[M]:
+            """The actor's interface to the system. Available in `started` and later, but not in `__init__`."""
+            raise NotImplementedError
+
+        @context.setter
+        def context(self, context: ActorContext[Any]) -> None: ...
+
+        def header_(self, actor: Self, /) -> M_contra: ...  # type: ignore[misc]
+
+        # Type checkers take the first signature that fits the class. `tests/typing/headerless_planted.py` covers each.
+        @overload  # The header is `Any` or `object`.
+        def accept_(self: Actor[object], message: M_contra, /) -> None: ...
+        @overload  # The annotation is a bare `Actor`, which says nothing about the messages.
+        def accept_(self: _WithHeader[Actor, Never], message: Any, /) -> None: ...
+        @overload  # The class has no header.
+        def accept_[A](self: _WithHeader[A, Never], message: Call[A], /) -> None: ...
+        @overload
+        def accept_(self, message: M_contra, /) -> None: ...
+        def accept_(self, message: Any, /) -> None: ...
+
+    else:
+        context: ActorContext[M_contra] = _NoContext()
+        """The actor's interface to the system. Available in `started` and later, but not in `__init__`."""
 
     def __init_subclass__(cls, **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
@@ -126,7 +165,11 @@ class Actor(Generic[M_contra]):
         Its children have ended by then. They first finish their told messages, until 5 s pass without progress.
         """
 
-    async def __call__(self, inbox: Inbox[M_contra], /) -> None:
+    @overload  # Without a header, an override may have `Inbox[Call[Counter]]` or `Inbox[Never]`, and call this with it.
+    async def __call__(self: _WithHeader[Never, Never], inbox: Inbox[Any], /) -> None: ...
+    @overload
+    async def __call__(self, inbox: Inbox[M_contra], /) -> None: ...
+    async def __call__(self, inbox: Inbox[Any], /) -> None:
         """Dispatch messages from `inbox` to the handlers until the actor is asked to stop."""
         await inbox.serve_(self)
 

@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from datetime import timedelta
 from functools import partial
 from math import inf
-from typing import Generic, TypeVar, final, overload
+from typing import Any, Generic, TypeVar, cast, final, overload
 
 import trio
 
@@ -28,7 +28,7 @@ from ._ref import AnyRef, Ref, checked_cell_of
 from ._resources import enter
 from ._spawner import Spawner
 from ._timers import Mode, Repetition, Timer
-lazy from ._actor import Actor
+lazy from ._actor import Actor, ActorFor
 lazy from ._cell import Cell
 lazy from ._logs import ActorLog
 lazy from ._message import Request, Terminated
@@ -193,15 +193,17 @@ class ActorContext(Spawner, Generic[M_contra]):
         self.cell_.check_thread()
         return deferred_of(self.cell_).unstash_all()
 
-    def become(self, behaviour: Actor[M_contra], /, *, replace: bool = False) -> None:
+    def become(self, behaviour: ActorFor[M_contra], /, *, replace: bool = False) -> None:
         """Use the handlers of `behaviour`, starting with the next message.
 
         By default the current behavior is pushed on a stack for `unbecome`. With `replace=True` it is discarded, so a
         state machine can switch indefinitely in constant memory. Either way, `stopping` and `restarting` are called on
         the object that the factory created. Raises `InvalidSetting` in a function actor.
+
+        Pyright compares `behaviour` with the actor's header, so give the class one, as in `Actor[Call["Door"]]`.
         """
         self.cell_.check_thread()
-        become(self.cell_, behaviour, replace)
+        become(self.cell_, cast("Actor[Any]", behaviour), replace)
 
     def unbecome(self) -> bool:
         """Restore the behavior that `become` last pushed on the stack. Return False if the stack is empty."""

@@ -1,7 +1,7 @@
 """`Inbox`: the receiving side of a function actor's mailbox."""
 
 from time import perf_counter
-from typing import Final, Generic, Never, Self, TypeVar, final
+from typing import Any, Final, Generic, Never, Self, TypeVar, final
 
 import trio
 from trio.lowlevel import checkpoint, current_task
@@ -208,7 +208,7 @@ class Inbox(Generic[M_co]):
             raise NotCurrentMessage(self._cell.path, type(msg))
         return ask
 
-    async def serve_(self, actor: Actor[M_co]) -> None:
+    async def serve_(self, actor: Actor[Any]) -> None:
         """Dispatch messages to the handlers of `actor` until it stops. Implements `Actor.__call__`."""
         cell = self._cell
         bind(cell, actor)

@@ -21,7 +21,7 @@ lazy from actors._model.supervision._handle import Supervision, check_actor_type
 lazy from actors._model.supervision._policy import RestartKind, Strategy, one_for_one
 lazy from actors._model.supervision._supervisor import Supervisor
 
-from ._actor import Actor, is_actor
+from ._actor import ActorFor, is_actor
 from ._body import body_of
 from ._dormant_start import note_dormant, start_dormant
 from ._internals import cell_of
@@ -44,9 +44,20 @@ class Spawner:
     @overload
     async def spawn[*Ts, M](
         self,
-        body: Callable[[*Ts], Actor[M]],
+        body: Callable[[*Ts], ActorFor[M]],
         /,
         *args: *Ts,
+        name: str | None = None,
+        mailbox: Mailbox | None = None,
+        inline: bool | None = None,
+        needs: Iterable[AnyRef] = (),
+    ) -> Ref[M]: ...
+    @overload
+    async def spawn[M](
+        self,
+        body: ActorFor[M],
+        /,
+        *,
         name: str | None = None,
         mailbox: Mailbox | None = None,
         inline: bool | None = None,
@@ -65,7 +76,7 @@ class Spawner:
     ) -> Ref[M]: ...
     async def spawn(
         self,
-        body: Callable[..., object],
+        body: Any,
         /,
         *args: object,
         name: str | None = None,
@@ -161,7 +172,7 @@ class Spawner:
     @overload
     async def pool[*Ts, M](
         self,
-        body: Callable[[*Ts], Actor[M]],
+        body: Callable[[*Ts], ActorFor[M]],
         /,
         *args: *Ts,
         size: int,
@@ -226,7 +237,7 @@ class Spawner:
     @overload
     async def per_key[K: Hashable, *Ts, M](
         self,
-        body: Callable[[K, *Ts], Actor[M]],
+        body: Callable[[K, *Ts], ActorFor[M]],
         /,
         *args: *Ts,
         idle_timeout: float | timedelta | None = None,
@@ -313,7 +324,7 @@ class Spawner:
         return start_keys(self._children(), settings, name, tuple(needs))
 
     def find[M](
-        self, path: str, specimen: type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /
+        self, path: str, specimen: type[ActorFor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /
     ) -> Ref[M]:
         """Look up a live actor by absolute path (`/bank/alice`) or relative path (`alice`).
 

@@ -3,10 +3,10 @@
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
-from typing import Generic, Never, TypeVar, final, overload
+from typing import Any, Generic, Never, TypeVar, final, overload
 
 from actors._errors import InvalidSetting, NotABody
-from actors._model.core._actor import Actor, is_actor
+from actors._model.core._actor import ActorFor, is_actor
 from actors._model.core._keywords import keyword_error
 from actors._model.core._namespace import check_name
 from lifecycle._util._callables import name_of
@@ -45,9 +45,21 @@ class Child(Generic[M_contra]):
     @overload
     def __init__[*Ts](
         self,
-        body: Callable[[*Ts], Actor[M_contra]],
+        body: Callable[[*Ts], ActorFor[M_contra]],
         /,
         *args: *Ts,
+        name: str | None = None,
+        restart: RestartKind = "permanent",
+        shutdown: float | timedelta | None = None,
+        mailbox: Mailbox | None = None,
+        inline: bool | None = None,
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        body: ActorFor[M_contra],
+        /,
+        *,
         name: str | None = None,
         restart: RestartKind = "permanent",
         shutdown: float | timedelta | None = None,
@@ -68,7 +80,7 @@ class Child(Generic[M_contra]):
     ) -> None: ...
     def __init__(
         self,
-        body: Callable[..., object],
+        body: Any,
         /,
         *args: object,
         name: str | None = None,
@@ -89,7 +101,7 @@ class Child(Generic[M_contra]):
             raise InvalidSetting(f"restart must be permanent, transient or temporary (got {restart!r})")
         if shutdown is not None and not (is_number(shutdown) and shutdown >= 0):
             raise InvalidSetting(f"shutdown must be a finite number of seconds, at least 0 (got {shutdown!r})")
-        self.body = body
+        self.body: Callable[..., object] = body
         self.args = args
         self.name = name
         self.restart: RestartKind = restart

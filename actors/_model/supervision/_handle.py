@@ -6,7 +6,7 @@ from typing import Any, Concatenate, final
 import trio
 
 from actors._errors import CATCH_STOPPED, ActorStopped, ActorTypeMismatch, NoSuchActor
-from actors._model.core._actor import Actor
+from actors._model.core._actor import ActorFor
 from actors._model.core._current import current_cell
 from actors._model.core._namespace import children_of
 from actors._model.core._ref import AnyRef, Ref, checked_cell_of
@@ -24,7 +24,7 @@ LATE_START = (
     " use actors.run(..., service=True), pass the children to supervise(), or catch ActorStopped."
 )
 
-type ActorType[M] = type[Actor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]
+type ActorType[M] = type[ActorFor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]]
 
 
 @final

@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, Never, TypeVar, final
 
 from actors.net._connection import BYTES_LIKE, Connection, find_client
 from actors.net._server_actor import client_of
@@ -16,7 +16,7 @@ from ._client import WebSocketClient
 from ._handshake import begin_handshake
 from ._origins import allowed_origins
 
-M_contra = TypeVar("M_contra", contravariant=True)
+M_contra = TypeVar("M_contra", contravariant=True, default=Never)
 
 CLOSE_CODES: Final = ((1000, 1003), (1007, 1013), (3000, 4999))
 """The first and last code of each range that may be sent."""
