@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Generator
 from contextlib import contextmanager
-from importlib.machinery import PathFinder
+from importlib import machinery
 
 PACKAGES = ("actors", "leases", "lifecycle", "transport")
 
@@ -41,7 +41,7 @@ def describe_shadowing(names: tuple[str, ...] = PACKAGES, *, trust_imported: boo
     for name in names:
         # Check both: `sys.path` may have changed since the import, and a failed import leaves no module.
         imported = getattr(sys.modules.get(name), "__spec__", None)
-        for spec in (imported, None if imported and trust_imported else PathFinder.find_spec(name)):
+        for spec in (imported, None if imported and trust_imported else machinery.PathFinder.find_spec(name)):
             if spec is None or spec.origin is None:
                 continue
             if not _is_tenures(name, os.path.realpath(os.path.dirname(spec.origin)), root):

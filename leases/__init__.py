@@ -6,6 +6,7 @@ of keys up to date. `leases.payload` stores large values. The package depends on
 """
 
 import _tenure.shadowing
+lazy from _tenure.lazy_names import list_package as _list_package
 
 lazy from ._claims._claim import Claim, ClaimHolder, Mutex
 lazy from ._claims._election import Election, Leader, Leaders
@@ -115,3 +116,7 @@ __all__ = [
 ]  # fmt: skip
 
 _tenure.shadowing.require_packages("lifecycle")
+
+
+def __dir__() -> list[str]:
+    return _list_package(__name__)

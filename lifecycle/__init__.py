@@ -5,6 +5,8 @@ a `ServiceContext`, which provides budgets, lanes (thread and process pools), sc
 Tenure's lowest layer: it imports none of the other packages and can be used without actors.
 """
 
+lazy from _tenure.lazy_names import list_package as _list_package
+
 lazy from ._budgets._budget import Budget
 lazy from ._budgets._errors import BudgetClosed, BudgetExhausted, BudgetRefusal, QueueClosed, WaitExpired
 lazy from ._budgets._key import BudgetKey
@@ -154,3 +156,7 @@ __all__ = [
     "leaves", "lock_directory", "metrics_page", "open_runtime", "persist", "read_envelope", "seal_envelope",
     "spawn_critical", "spawn_critical_service", "spawn_monitor", "sweep_temporaries",
 ]  # fmt: skip
+
+
+def __dir__() -> list[str]:
+    return _list_package(__name__)

@@ -158,6 +158,29 @@ def test_signatures_and_type_hints_need_no_extra():
     assert [line for line in failures if not re.search(r"Metrics\.(collect|describe): .*prometheus", line)] == []
 
 
+FROZEN = """
+import datetime, sys, freezegun
+exec(sys.argv[1])
+for _ in range(3):  # Each scan would find the modules that the previous one has loaded.
+    before = set(sys.modules)
+    with freezegun.freeze_time("2020-01-01"):
+        print(*(set(sys.modules) - before))
+"""
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from actors.app import App",
+        "from actors.mq import open_channels",
+        "from actors.metadata_io import open_state_file",
+        "from lifecycle import RuntimeMetrics",
+    ],
+)
+def test_freezegun_imports_nothing_that_would_keep_its_datetime(statement):
+    assert set(run(FROZEN, statement).split()) & {"transport.wire", *EXTRAS} == set()
+
+
 ACTOR = """
 import actors
 
