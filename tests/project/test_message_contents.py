@@ -15,6 +15,7 @@ from ._inventory import classes, exports
 
 SECRET = b"made-up-password"
 OPEN_TYPE = re.compile(r"\b(object|Any|bytes|Buffer|Payload|Content|Headers|Scalar|[A-Z](_co)?)\b")
+LITERAL = re.compile(r"Literal\[.*?\]")
 NOT_DATA = re.compile(r"type\[|(Callable|Ref|Topic)\[")
 
 SHOWN = {
@@ -57,7 +58,7 @@ def test_fields_that_can_hold_a_message_are_hidden():
         for cls in classes()
         if cls in public or issubclass(cls, BaseException)
         for name, annotation in field_types(cls).items()
-        if OPEN_TYPE.search(annotation) and not NOT_DATA.search(annotation)
+        if OPEN_TYPE.search(LITERAL.sub("", annotation)) and not NOT_DATA.search(annotation)
     ]
     assert (ActorCrashed, "message") in fields
     shown = {f"{cls.__name__}.{name}" for cls, name in fields if SECRET.decode() in texts_with_secret(cls, name)}

@@ -8,6 +8,7 @@ import sys
 from collections import deque
 from collections.abc import Mapping
 from datetime import timedelta
+from types import MappingProxyType
 from typing import Final, Literal, cast, final, get_args
 lazy import random
 
@@ -53,7 +54,7 @@ class Strategy:
         _check_intensity(self.max_restarts, self.within)
         _check_choices(self.kind, self.backoff, self.on)
         # Copy the mapping, so that the caller cannot change a strategy that is in use.
-        object.__setattr__(self, "on", frozendict(self.on))
+        object.__setattr__(self, "on", MappingProxyType(dict(self.on)))
 
     def directive(self, failure: Exception) -> Directive:
         """Return the directive for the most specific class of `failure` in `on`, or "restart" if none matches.
