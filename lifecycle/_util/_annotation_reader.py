@@ -129,13 +129,18 @@ def annotations_of(owner: Any) -> dict[str, Annotation]:
         return annotate.annotations
     if type(annotate) is not FunctionType or (texts := _texts(annotate.__code__)) is None:
         values = get_annotations(owner, format=Format.FORWARDREF)
+        code: Any = getattr(annotate, "__code__", None)
+        is_in_class = code is not None and _CLASS_BODY in code.co_freevars
+        if is_in_class and not (isinstance(owner, type) and _members(owner, values).isdisjoint(code.co_names)):
+            values = _evaluate_all(cast("FunctionType", annotate), _bound_names(annotate))
         return {name: Annotation.of(value, owner) for name, value in values.items()}
     names = _bound_names(annotate)
     found = {name: Annotation(text, _Deferred(annotate, name, names), owner) for name, text in texts.items()}
     # Keep what a decorator such as `dataclass` has evaluated, because a variable may have changed since, as in a loop.
     if isinstance(owner, type) and (cached := vars(owner).get("__annotations_cache__")) is not None:
-        members = vars(owner).keys() | cached.keys()
-        sees_member = {name for name, text in texts.items() if not members.isdisjoint(_names_in(text))}
+        members = _members(owner, cached)
+        used = {name: _names_in(text) or annotate.__code__.co_names for name, text in texts.items()}
+        sees_member = {name for name in texts if not members.isdisjoint(used[name])}
         return {name: found[name] if name in sees_member else Annotation.of(one, owner) for name, one in cached.items()}
     return found
 
@@ -230,14 +235,19 @@ class _Deferred:
 
     def evaluate(self, text: str, names_for_strings: dict[str, Any]) -> object:
         """Evaluate its text. That of a string has no quotes, so it also needs the names that a string sees."""
-        code, module = self._annotate.__code__, self._annotate.__globals__
-        names = names_for_strings | _bound_names(self._annotate) | self.names
-        if _is_text_exact(code):
-            return eval(_compiled(text), module, names)
-        # Only the function itself has this expression, so the annotations next to it are evaluated too, if possible.
-        cells = zip(code.co_freevars, self._annotate.__closure__ or (), strict=True)
-        closure = tuple(CellType(names) if name == _CLASS_BODY else cell for name, cell in cells)
-        return call_annotate_function(FunctionType(code, module, closure=closure), Format.FORWARDREF)[self._name]
+        annotate = self._annotate
+        names = names_for_strings | _bound_names(annotate) | self.names
+        if _is_text_exact(annotate.__code__):
+            return eval(_compiled(text), annotate.__globals__, names)
+        return _evaluate_all(annotate, names)[self._name]
+
+
+def _evaluate_all(annotate: FunctionType, names: dict[str, Any]) -> dict[str, Any]:
+    """Evaluate annotations that have no exact text, as far as possible. `names` replaces the members of their class."""
+    cells = zip(annotate.__code__.co_freevars, annotate.__closure__ or (), strict=True)
+    closure = tuple(CellType(names) if name == _CLASS_BODY else cell for name, cell in cells)
+    copy = FunctionType(annotate.__code__, annotate.__globals__, closure=closure)
+    return call_annotate_function(copy, Format.FORWARDREF)
 
 
 @lru_cache(maxsize=1024)
@@ -252,13 +262,13 @@ def _texts(code: CodeType, call: Callable[..., Any] = call_annotate_function) ->
             blind(Format.STRING)
             return None  # It handles this format itself, so it is written by hand after all.
         return call(blind, Format.STRING)
-    except Exception:  # An expression needs real values, as `"|".join(NAMES)` does.
+    except Exception:  # An expression needs real values, as an f-string does.
         return None
 
 
 @lru_cache(maxsize=1024)
 def _is_text_exact(code: CodeType) -> bool:
-    """Return False if the text has lost something, as Python's does for a lambda, a condition and an f-string."""
+    """Return False if the text has lost something, as Python's does for a lambda or a condition."""
     shown = {name for text in _texts(code).values() for name in _names_in(text)}
     has_function = any(isinstance(one, CodeType) for one in code.co_consts)
     return not has_function and all(name in shown or name.startswith("__") for name in code.co_names + code.co_freevars)
@@ -302,6 +312,11 @@ def _bound_names(annotate: Any) -> dict[str, Any]:
         if name in members and not _hides(name, members[name], names if name in names else module):
             names[name] = members[name]
     return names
+
+
+def _members(cls: type[object], annotations: Mapping[str, object]) -> set[str]:
+    """Return the names that the body of a class may have assigned. `dataclass` deletes some fields from the class."""
+    return vars(cls).keys() | annotations.keys()
 
 
 def _hides(name: str, member: object, outer: Mapping[str, Any]) -> bool:

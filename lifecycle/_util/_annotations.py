@@ -72,7 +72,9 @@ def type_arguments(kind: Any) -> dict[Any, Any]:
     """Return the argument, or else the default, of each type parameter of a class or an alias that has one."""
     arguments, found = get_args(kind), dict[Any, Any]()
     for index, parameter in enumerate(_parameters(kind)):
-        value = arguments[index] if index < len(arguments) else _default_of(parameter)
+        # Substituting in `list[Alias]` gives the bare alias its own parameters as arguments.
+        is_given = index < len(arguments) and not (arguments[index] is parameter and is_alias(get_origin(kind)))
+        value = arguments[index] if is_given else _default_of(parameter)
         # A default may name earlier parameters, and Python copies it to the arguments of a class as it is.
         if (filled := substitute(value, found)) is not typing.NoDefault:
             found[parameter] = filled if filled != value and value is _default_of(parameter) else value
