@@ -33,7 +33,7 @@ class Database:
         print("wrote", rows)
 
 
-class Writer(Actor[Call["Writer"]]):
+class Writer(Actor):
     """Writes its rows when the batch is full, when a timer expires, and at the shutdown."""
 
     def __init__(self, database: Database) -> None:
@@ -65,7 +65,7 @@ class Writer(Actor[Call["Writer"]]):
                 await trio.sleep(0.1)
 
 
-class Parser(Actor[Call["Parser"]]):
+class Parser(Actor):
     def __init__(self, writer: Ref[Call[Writer]]) -> None:
         self.writer = writer
 

@@ -5,7 +5,7 @@ from actors import Actor, Call, Group, MailboxFull, PerKey, Ref, System, method,
 from actors.net import Connection, Server, listen
 
 
-class Room(Actor[Call["Room"]]):
+class Room(Actor):
     def __init__(self, name: bytes) -> None:
         self.members = Group[Call[Member]]("members")  # A member that stops leaves the group by itself.
 
@@ -21,7 +21,7 @@ class Room(Actor[Call["Room"]]):
         self.members.broadcast(Member.show(line))
 
 
-class Member(Connection[Call["Member"]]):
+class Member(Connection):
     def __init__(self, rooms: PerKey[bytes, Call[Room]]) -> None:
         self.rooms = rooms
         self.room_name: bytes | None = None

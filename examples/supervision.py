@@ -34,7 +34,7 @@ class Stolen(Exception):
     """A permanent failure."""
 
 
-class Till(Actor[Call["Till"]]):
+class Till(Actor):
     """Coin counter that crashes on bad coins."""
 
     def __init__(self) -> None:

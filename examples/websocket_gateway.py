@@ -7,7 +7,6 @@ Other clients connect to ws://127.0.0.1:7000/. Pages of other sites are refused.
 
 import sys
 from pathlib import Path
-from typing import Never
 
 import trio
 
@@ -49,7 +48,7 @@ class Client(WebSocketConnection[bytes]):
         await self.write(line.decode(errors="replace"))
 
 
-class Page(Connection[Never]):
+class Page(Connection):
     """Answers any HTTP request with one page. In production, your web server does this."""
 
     def __init__(self, page: bytes) -> None:

@@ -64,7 +64,9 @@ def has_lazy_field(tree):
     imports = [node for node in tree.body if getattr(node, "is_lazy", False)]
     lazy = {(alias.asname or alias.name).partition(".")[0] for node in imports for alias in node.names}
     classes = [node for node in ast.walk(tree) if isinstance(node, ast.ClassDef)]
-    fields = [node.annotation for cls in classes for node in cls.body if isinstance(node, ast.AnnAssign)]
+    body = [node for cls in classes for node in cls.body]
+    body += [node for branch in body if isinstance(branch, ast.If) for node in branch.body + branch.orelse]
+    fields = [node.annotation for node in body if isinstance(node, ast.AnnAssign)]
     return any(isinstance(node, ast.Name) and node.id in lazy for field in fields for node in ast.walk(field))
 
 

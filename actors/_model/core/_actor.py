@@ -62,7 +62,7 @@ class Actor(Generic[M_contra]):
 
     Example::
 
-        class Counter(Actor[Call["Counter"]]):
+        class Counter(Actor):
             count = 0
 
             @method

@@ -336,7 +336,7 @@ class ActorContext(Spawner, Generic[M_contra]):
 
         Example::
 
-            class Sensor(Actor[Call["Sensor"]]):
+            class Sensor(Actor):
                 async def started(self) -> None:
                     self.context.start_thread(self.poll)
 

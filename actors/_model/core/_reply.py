@@ -196,7 +196,7 @@ class DeferredReply[R]:
             await trio.sleep(0.01)  # Meanwhile, the actor takes other messages.
             reply.set("done")
 
-        class Renderer(Actor[Call["Renderer"]]):
+        class Renderer(Actor):
             @method
             def render(self) -> DeferredReply[str]:
                 reply = self.context.later(Renderer.render)

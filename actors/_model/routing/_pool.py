@@ -111,7 +111,7 @@ class Pool[M](Ref[M]):
 
         Example::
 
-            class Squarer(Actor[Call["Squarer"]]):
+            class Squarer(Actor):
                 @method
                 def square(self, n: int) -> int:
                     return n * n
@@ -155,7 +155,7 @@ class Pool[M](Ref[M]):
 
         Example::
 
-            class Parser(Actor[Call["Parser"]]):
+            class Parser(Actor):
                 @method(raises=ValueError)
                 def parse(self, text: str) -> int:
                     return int(text)

@@ -60,10 +60,10 @@ class WebSocketConnection(Connection[M_contra]):
 
         USERS = {"a-session-token": "ada"}
 
-        class Member(WebSocketConnection[Call["Member"]]):
+        class Member(WebSocketConnection):
             user: str | None = None
 
-            def __init__(self, room: Group[Call["Member"]]) -> None:
+            def __init__(self, room: Group[Call[Member]]) -> None:
                 self.room = room
 
             async def started(self) -> None:

@@ -246,7 +246,7 @@ def method(
 
     Example::
 
-        class Counter(Actor[Call["Counter"]]):
+        class Counter(Actor):
             total = 0
 
             @method

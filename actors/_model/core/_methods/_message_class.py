@@ -40,18 +40,17 @@ _DESCRIPTION: Final = ("__module__", "__qualname__", "__doc__", "__annotations__
 class Call(Generic[A_contra]):
     """The type of all messages that a class defines with `@method`, as in `Ref[Call[Counter]]`.
 
-    It stands for the union of those message classes, including the inherited ones. In the header of the class itself,
-    quote the name: `class Counter(Actor[Call["Counter"]])`. Add other messages with `|`, as in
-    `Actor[Call["Hub"] | Terminated]`.
+    It stands for the union of those message classes, including the inherited ones. An actor without a header accepts
+    exactly these. In a header, quote the name, because the class does not exist yet: `Actor[Call["Hub"] | Terminated]`.
 
     Each such message is an instance of `Call`, and of its method, as in `isinstance(msg, Counter.add)`.
 
-    A subclass that adds methods runs, but type checkers still give its refs the type in its base's header. Put shared
-    methods in a mixin instead.
+    If a class has a header, type checkers give that type to the refs of its subclasses too, and so do not know the
+    methods that those add. Put shared methods in a mixin instead.
 
     Example::
 
-        class Greeter(Actor[Call["Greeter"]]):
+        class Greeter(Actor):
             @method
             def greet(self, name: str) -> str:
                 return f"Hello, {name}!"
