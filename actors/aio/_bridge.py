@@ -1,13 +1,13 @@
 """Call into a Trio run from asyncio, from another event loop, or from a plain thread."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future, InvalidStateError
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
 from datetime import timedelta
 from functools import partial
 from threading import get_ident
-from typing import Final, Protocol, TypeVar, final
+from typing import Final, Protocol, TypeVar, cast, final
 lazy import asyncio
 
 import trio
@@ -15,12 +15,17 @@ from trio.lowlevel import RunVar
 
 from actors import aio
 from actors._errors import SystemStopped
+from actors._model.core._current import current_reader
 from actors._model.core._internals import queue_of
 from actors._model.core._raises import declared_for, log_unreceived
 from actors._model.core._ref import Ref
 from lifecycle._util._environment import simulated_environment
+lazy from actors._model.core._calls._stream import Stream
 lazy from actors._model.core._message import Asked, Exit
 lazy from lifecycle import StopMode
+
+lazy from ._streams import BridgedStream
+lazy from ._waiting_readers import waiting_readers
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
@@ -76,7 +81,14 @@ class Bridge:
         """
         if self.is_own_thread:
             return await (function() if trio.lowlevel.in_trio_task() else aio.call(function()))
-        future = self._submit(Future[T](), function, on_late_error)
+        readers = () if current_reader() is None else waiting_readers()
+
+        def call_for_readers() -> Awaitable[T]:
+            for reader in readers:
+                reader.add_agent(trio.lowlevel.current_task())
+            return function()
+
+        future = self._submit(Future[T](), call_for_readers, on_late_error)
         try:
             awaited = future if self._borrower is None else self._borrower.start_wait(future)
             if trio.lowlevel.in_trio_task():
@@ -200,6 +212,10 @@ class BridgedRef(Ref[M_contra]):
                 log_unreceived(self._mailbox.cell, type(msg), error)
 
         return await self._bridge.call(lambda: self._ref.ask(msg, timeout=timeout), log_if_declared)
+
+    def stream[T](self, msg: Asked[M_contra, AsyncIterator[T]], /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        stream = self._ref.stream(msg)
+        return stream if self._bridge.is_own_thread else BridgedStream(cast("Stream[T]", stream), self._bridge)
 
     def ask_sync[T](self, msg: Asked[M_contra, T], /, *, timeout: float | timedelta | None = None) -> T:
         """Like `ask`, but block. Call it from any thread, such as that of a `def` endpoint or job.

@@ -1,6 +1,7 @@
 """An ask from asyncio that needs no Trio task: the caller takes the idle actor's step, and then waits for a future."""
 
 import asyncio
+from collections.abc import Callable
 from math import inf
 from typing import Any, Final, final
 
@@ -10,6 +11,19 @@ from actors._model.core._reply import Ask, timeout_error
 
 ROUNDS_FOR_BACKLOG: Final = 3
 """The rounds that a caller yields while an actor has a backlog. A loop of asks is then no faster than with `call`."""
+
+
+def as_trio[*Ts](caller: asyncio.Task[Any], take_step: Callable[[*Ts], object], *args: *Ts) -> None:
+    """Call a function that may take the step of a Trio task. The running task has its own rules for when to yield."""
+    # Otherwise a handler that uses asyncio by mistake, as in `asyncio.timeout`, would cancel its caller.
+    loop, tasks = caller.get_loop(), asyncio.tasks
+    tasks._leave_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
+    host_library, sniffio.thread_local.name = sniffio.thread_local.name, "trio"
+    try:
+        take_step(*args)
+    finally:
+        sniffio.thread_local.name = host_library
+        tasks._enter_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
 
 
 @final
@@ -27,15 +41,7 @@ class SteppedAsk(Ask):
         if box.waiter is None:
             box.data.append((self.message, None, self))
             return
-        # Otherwise a handler that uses asyncio by mistake, as in `asyncio.timeout`, would cancel its caller.
-        loop, tasks = caller.get_loop(), asyncio.tasks
-        tasks._leave_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
-        host_library, sniffio.thread_local.name = sniffio.thread_local.name, "trio"
-        try:
-            box.slice.dispatcher.deliver_ask(box, self, None)  # `ask` has its own rules for when to yield.
-        finally:
-            sniffio.thread_local.name = host_library
-            tasks._enter_task(loop, caller)  # pyright: ignore[reportPrivateUsage]
+        as_trio(caller, box.slice.dispatcher.step_for, box.waiter, self, None, box)
 
     async def wait_on_asyncio(self) -> Any:
         """Wait for the reply and return or raise it. A timeout or cancellation abandons the request."""

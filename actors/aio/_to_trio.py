@@ -7,9 +7,11 @@ from typing import final
 import trio
 from trio.lowlevel import in_trio_task, spawn_system_task
 
+from actors._model.core._current import current_reader
 from lifecycle._util._fresh_context import fresh_context
 
 from ._guest import Completion, GuestRun
+lazy from ._waiting_readers import waiting_readers
 
 
 def check_awaitable(value: object, function: str) -> None:
@@ -36,7 +38,10 @@ class TrioTask[T]:
         self._scope = trio.CancelScope()
         self._done = Completion(run.loop)
         self._error: BaseException | None = None
-        spawn_system_task(self._main, awaitable, name="actors.aio", context=fresh_context())
+        readers = () if current_reader() is None else waiting_readers()
+        task = spawn_system_task(self._main, awaitable, name="actors.aio", context=fresh_context())
+        for reader in readers:
+            reader.add_agent(task)
 
     async def _main(self, awaitable: Awaitable[T]) -> None:
         try:

@@ -34,7 +34,7 @@ _MAX_DEPTH: Final = 32
 class Annotation:
     """One annotation of a class or function, which is not evaluated until `evaluate` is called."""
 
-    __slots__ = ("_cls", "_owner", "_value", "text")
+    __slots__ = ("_cls", "_owner", "_select", "_value", "text")
 
     def __init__(self, text: str, value: object, owner: object, cls: type[object] | None = None) -> None:
         self.text = text
@@ -43,6 +43,7 @@ class Annotation:
         """A `_Deferred`, or what Python has evaluated."""
         self._owner = owner
         self._cls = owner if isinstance(owner, type) else cls
+        self._select: Callable[[Any], object] | None = None
 
     @classmethod
     def of(cls, value: object, owner: object) -> Annotation:
@@ -61,7 +62,15 @@ class Annotation:
 
     def within(self, cls: type[object]) -> Annotation:
         """Return this annotation of a method with the knowledge of its class, whose names its strings can use."""
-        return Annotation(self.text, self._value, self._owner, cls)
+        found = Annotation(self.text, self._value, self._owner, cls)
+        found._select = self._select
+        return found
+
+    def part(self, select: Callable[[Any], object]) -> Annotation:
+        """Return an annotation that evaluates to what `select` takes from this one, such as the type of its items."""
+        found = Annotation(self.text, self._value, self._owner, self._cls)
+        found._select = select
+        return found
 
     def evaluate(self, *, include_extras: bool = True) -> Any:
         """Return the type, without any strings in it. Raises whatever evaluating it raises; see `explain_failure`."""
@@ -69,10 +78,10 @@ class Annotation:
         names = self._names_for_strings(module)
         if isinstance(value, _Deferred):
             value = value.evaluate(self.text, names)
-        if type(value) is type:
-            return value
-        holder = SimpleNamespace(__annotations__={"value": value})
-        return typing.get_type_hints(holder, module, names, include_extras)["value"]
+        if type(value) is not type:
+            holder = SimpleNamespace(__annotations__={"value": value})
+            value = typing.get_type_hints(holder, module, names, include_extras)["value"]
+        return value if self._select is None else self._select(value)
 
     def outer_names(self) -> set[str]:
         """Return the names of the classes in it, without their arguments: `list` and `None` for `list[int] | None`.

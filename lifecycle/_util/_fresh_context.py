@@ -52,12 +52,14 @@ def _decimal_variable() -> ContextVar[Any]:
     return next(iter(probe), ContextVar[Any]("unused"))  # Python can be built to keep it per thread instead.
 
 
-def start_in_fresh_context(coroutine: Coroutine[Any, Any, None]) -> Awaitable[None] | None:
+def start_in_fresh_context(
+    coroutine: Coroutine[Any, Any, None], source: Context | None = None
+) -> Awaitable[None] | None:
     """Run the first step of a coroutine in a `fresh_context`. Unless it has finished, await the result at once.
 
     This saves most of the cost of `InContext` for a coroutine that usually does not wait.
     """
-    context = fresh_context()
+    context = fresh_context(source)
     request = context.run(next, coroutine.__await__(), _NOTHING)
     return None if request is _NOTHING else InContext(coroutine, context, request)
 

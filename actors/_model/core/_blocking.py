@@ -25,7 +25,7 @@ from lifecycle._tasks._deadline import cleanup_reserve, scope_until
 from lifecycle._tasks._task import enclosing_tasks
 lazy from lifecycle._lanes._call import Call
 
-from ._current import current_cell
+from ._current import call_of, current_cell
 from ._deadlock import must_await
 lazy from ._cell import Cell
 
@@ -37,18 +37,27 @@ BRIEF_WAIT: Final = 0.5
 class BlockingCall:
     """The actor's side of one lane call. See `lifecycle._lanes._call.CallOwner`."""
 
-    __slots__ = ("_brief_wait_ends", "_cell", "_task", "blocks_messages")
+    __slots__ = ("_brief_wait_ends", "_call", "_cell", "_task", "blocks_messages")
 
     def __init__(self, cell: Cell) -> None:
         self._cell = cell
         self._task = current_task()
         self.blocks_messages: bool = must_await(cell, self._task)
+        call = call_of(cell)
+        self._call = call if call is not None and call.encloses(self._task) else None
+        """The call of a streaming, concurrent or batched method that makes it, if any."""
         self._brief_wait_ends = inf
         """The end of the brief wait for the call of a background task, or -inf when that has been logged."""
 
     async def abandon(self, call: Call[Any]) -> None:
         """Take over `call`, which is still running although its task has been cancelled. Shielded."""
         cell = self._cell
+        if self._call is not None and self._call.execution.concurrent:  # It keeps its slot as a handler keeps the loop.
+            self._brief_wait_ends = -inf
+            if self._call.scope.cancel_called:
+                await self.wait(call, awaits_background=True)
+            self._call.lane_calls = (*(each for each in self._call.lane_calls if not each[0].released), (call, self))
+            return
         if self._is_cancelled_by_tenure():
             await self.wait(call, awaits_background=False)
         if cell.exit is None and not call.released:
@@ -59,6 +68,8 @@ class BlockingCall:
 
     def _is_cancelled_by_tenure(self) -> bool:
         cell = self._cell
+        if self._call is not None and self._call.scope.cancel_called:
+            return True
         if cell.task in set(enclosing_tasks(self._task)):
             return cell.scope is not None and cell.scope.cancel_called
         return cell.child_group is not None and cell.child_group.stop_requested
@@ -111,13 +122,16 @@ def blocks_messages(cell: Cell) -> bool:
 
 
 async def wait_before_message(cell: Cell) -> None:
-    """Wait for the abandoned calls of handlers and hooks, and clear the `blocked` signal. Shielded."""
+    """Wait for the abandoned lane calls of handlers and hooks (shielded), and for `Slots`. Then clear the signal."""
     abandoned = cell.system.abandoned_calls_
-    for call, owner in abandoned.get(cell, ()):
-        if owner.blocks_messages:
-            await owner.wait(call, awaits_background=True)
-    abandoned[cell] = [(call, owner) for call, owner in abandoned.get(cell, ()) if not owner.blocks_messages]
-    if cell.signal == "blocked":
+    if cell in abandoned:
+        for call, owner in abandoned[cell]:
+            if owner.blocks_messages:
+                await owner.wait(call, awaits_background=True)
+        abandoned[cell] = [(call, owner) for call, owner in abandoned[cell] if not owner.blocks_messages]
+    slots = None if cell.calls is None else cell.calls.slots
+    is_still_paused = slots is not None and await slots.wait_before_message()
+    if cell.signal == "blocked" and not is_still_paused:
         cell.signal = "leave" if cell.must_end_incarnation else None
 
 

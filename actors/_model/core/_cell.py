@@ -3,15 +3,15 @@
 The cell owns the ref, the mailbox, the position in the tree and the state machine of `_cell_state`. `_runner` runs its
 incarnations. Every other job has its own module and its own optional part of the cell: `children` (`_namespace`),
 `links` (`_links`), `needs` (`stopping`), `deferred` (`_deferred`), `behaviors` (`_dispatch`), `recovery`
-(`_recovery`), `resources` (`_resources`), `waits` and `blocking_asks` (`_deadlock`). The system's `Timers` tracks the
-actor's timers.
+(`_recovery`), `resources` (`_resources`), `calls` (`_calls`), `waits` and `blocking_asks` (`_deadlock`). The system's
+`Timers` tracks the actor's timers.
 
 Invariants:
 
 - A cell changes only in its system's thread, so code without a checkpoint is atomic and needs no lock.
 - Other tasks do not stop or restart the actor themselves. They record a request and wake its task, which acts on it.
-- `current` is the only message being processed, and only `core` writes it. Code that clears it must reply to that
-  message, or requeue, stash, defer or dead-letter it, so that no caller waits forever.
+- `current` is the only message being processed, besides those of `calls`, and only `core` writes it. Code that clears
+  it must reply to that message, or requeue, stash, defer or dead-letter it, so that no caller waits forever.
 - Code that lowers `load` calls `note_lower_load`, or a router could pass over its least loaded member.
 - A stop request can only become stronger: drain, stop, kill. Only one that the actor made itself is undone, by a
   restart.
@@ -35,7 +35,7 @@ Rejected:
 
 import contextvars
 import weakref
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain
 from threading import get_ident
 from typing import Any, Protocol
@@ -81,9 +81,10 @@ from ._ref import Ref
 from ._waits import RESUME
 lazy from ._actor import Actor
 lazy from ._body import Body
+lazy from ._calls._actor_calls import ActorCalls
 lazy from ._child_supervisor import ChildSupervisor
 lazy from ._context import ActorContext
-lazy from ._deadlock import BlockingWaits
+lazy from ._deadlock import BlockingWaits, Waiter
 lazy from ._deferred import DeferredMessages
 lazy from ._dispatch import Behaviors
 lazy from ._links import Links
@@ -122,7 +123,7 @@ class Cell(TaskRecord):
 
     __slots__ = (
         "__weakref__", "_waiters", "abandoned", "accepts", "activities", "async_handlers", "awaited", "behaviors",
-        "blocking_asks", "body", "children", "context_", "current", "deferred", "ending", "exit", "failures",
+        "blocking_asks", "body", "calls", "children", "context_", "current", "deferred", "ending", "exit", "failures",
         "generation", "handled", "hook_scope", "inline_error", "inline_expires_at", "instance", "is_probe",
         "is_temporary", "links", "load_indexes", "mailbox", "namespace", "needs", "outer_nurseries", "recovery", "ref_",
         "remains", "resources", "runner", "scope", "signal", "since", "spawn_step", "state", "stop_origin",
@@ -204,9 +205,10 @@ class Cell(TaskRecord):
         self.behaviors: Behaviors | None = None
         self.recovery: Recovery | None = None
         self.resources: Resources | None = None
+        self.calls: ActorCalls | None = None
         self.waits: BlockingWaits | None = None
-        self.blocking_asks: dict[Ask, Cell] | None = None
-        """The asks to this actor that block another one, each with that actor; see `_deadlock`."""
+        self.blocking_asks: dict[Ask, Cell | list[Waiter]] | None = None
+        """The asks to this actor that block an actor, a call or a stream, each with what it blocks; see `_deadlock`."""
         self.load_indexes: set[LoadObserver] | None = None
         """The indexes and batches that have recorded `load` since it last fell."""
 
@@ -222,6 +224,8 @@ class Cell(TaskRecord):
 
         This also drains the children that need it.
         """
+        if (methods := self.mailbox.methods) is not None and (methods.is_running or methods.depth):
+            return False
         delegates = self.delegates
         if delegates is not None and delegates.collect():
             return False
@@ -331,8 +335,25 @@ class Cell(TaskRecord):
 
     @property
     def in_flight(self) -> int:
-        """The number of jobs that a worker is running, or of messages that a proxy has forwarded."""
-        return len(self.activities or ()) + (0 if self.deferred is None else len(self.deferred.in_flight))
+        """The number of a worker's running jobs, a proxy's forwarded messages, or the messages of running calls."""
+        forwarded = 0 if self.deferred is None else len(self.deferred.in_flight)
+        return len(self.activities or ()) + forwarded + (0 if self.calls is None else self.calls.in_flight)
+
+    @property
+    def running_work(self) -> Collection[Activity]:
+        """The running jobs of a worker, or the running calls of another actor, oldest first."""
+        if self.activities:
+            return self.activities.values()
+        return () if self.calls is None else self.calls.running
+
+    @property
+    def is_handling(self) -> bool:
+        """Whether a handler or a call is running."""
+        return self.current is not None or (self.calls is not None and bool(self.calls.running))
+
+    def handling(self) -> Iterable[MessageEnvelope]:
+        """Iterate over the current message and those of the running calls."""
+        return chain((self.current,) if self.current else (), () if self.calls is None else self.calls.messages())
 
     @property
     def is_cleaning_up(self) -> bool:
@@ -362,6 +383,8 @@ class Cell(TaskRecord):
     def load(self) -> int:
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
         load = self.mailbox.depth + (0 if self.state == "running" else UNAVAILABLE_LOAD)
+        if self.calls is not None:
+            load += self.calls.in_flight + self.mailbox.queued - self.mailbox.depth
         if self.current is None:
             return load
         # A proxy counts one message however many it has forwarded, unless the oldest has timed out. A process that
@@ -378,14 +401,29 @@ class Cell(TaskRecord):
                 index.invalidate(self)
 
     def describe(self) -> str:
-        item = self.current
-        if item is None:
+        if not self.is_handling:
             children = self.child_group
             is_waiting = self.state == "stopping" and children is not None and not children.over
             doing = "waiting for its children to stop" if is_waiting else self.state
-            return f"{doing}, {self.mailbox.depth} queued"
-        message, _, _ = item
-        return f"handling {type(message).__qualname__} for {self.age:.3f} s, {self.mailbox.depth} queued"
+            return f"{doing}, {self.mailbox.queued} queued"
+        return f"handling {self.work_label} for {self.age:.3f} s, {self.mailbox.queued} queued"
+
+    @property
+    def shown_work(self) -> Activity | None:
+        """The job or call that diagnostics show. That is the oldest, unless the loop is handling a message."""
+        is_loop_busy = self.current is not None and not self.activities
+        return None if is_loop_busy else next(iter(self.running_work), None)
+
+    @property
+    def work_label(self) -> str | None:
+        """The name of the shown message, job or call, with the number of the others. None if there is no work."""
+        if (work := self.shown_work) is not None:
+            label, others = work.label(), len(self.running_work) - 1
+        elif self.current is not None:
+            label, others = type(self.current[0]).__qualname__, len(self.running_work)
+        else:
+            return None
+        return f"{label} and {others} more" if others else label
 
     def causes_(self) -> list[str]:
         return causes_of(self)
@@ -397,9 +435,9 @@ class Cell(TaskRecord):
 
     @property
     def age(self) -> float:
-        """Seconds spent on the current message. Synchronous handlers are not timed: no task can observe them."""
-        if self.activities:
-            return max(0.0, trio.current_time() - next(iter(self.activities.values())).began)
+        """Seconds spent on the shown work. Synchronous handlers are not timed: no task can observe them."""
+        if (work := self.shown_work) is not None:
+            return max(0.0, trio.current_time() - work.began)
         message, _, _ = self.current or NO_ITEM
         if self.current is None or type(message) in self.sync_handlers:
             return 0.0
@@ -421,16 +459,17 @@ class Cell(TaskRecord):
         return self.stop_requested and self.ending == "drain"
 
     def unread(self) -> Iterable[MessageEnvelope]:
-        """Iterate over the messages in the mailbox and the stash."""
-        return chain(self.mailbox.control, self.mailbox.data, () if self.deferred is None else self.deferred.stashed)
+        """Iterate over the messages in the mailbox, the queues of its methods and the stash."""
+        stashed = () if self.deferred is None else self.deferred.stashed
+        return chain(self.mailbox.control, *(part.data for part in self.mailbox.parts), stashed)
 
     def undelivered(self) -> Iterable[MessageEnvelope]:
         """Like `unread`, but include the blocked sends, where a disconnected remote ref buffers its messages."""
-        return chain(self.unread(), (parked.item for parked in self.mailbox.waiting or ()))
+        return chain(self.unread(), (parked.item for part in self.mailbox.parts for parked in part.waiting or ()))
 
     def backlog(self) -> int:
         """Count the unread messages that a drain must process."""
-        if self.deferred is None and not self.mailbox.depth:
+        if self.deferred is None and not self.mailbox.queued:
             return 0
         return sum(map(needs_processing, self.unread()))
 
@@ -505,10 +544,16 @@ class Cell(TaskRecord):
     def child_failed(self, causes: list[Exception]) -> None:
         """Fail this actor because an unsupervised child failed, as a failing task does to its nursery."""
         self.failures = [*(self.failures or ()), *causes]
+        self.interrupt()
+        self.mailbox.wake()
+
+    def interrupt(self) -> None:
+        """End the incarnation now, by cancelling its handler and its calls."""
         self.signal = "leave"
         if self.scope is not None:
             self.scope.cancel()
-        self.mailbox.wake()
+        if self.calls is not None:
+            self.calls.cancel()
 
     def resume_deferred(self, item: MessageEnvelope | None) -> None:
         """Make a deferred message current again, while an operation of this actor prepares its reply.
@@ -533,6 +578,8 @@ class Cell(TaskRecord):
         _, _, current = self.current or NO_ITEM
         if self.deferred is not None and ask in self.deferred.forwarded:
             self.deferred.forwarded[ask]()
+        elif self.calls is not None and ask in self.calls.by_ask:
+            self.calls.by_ask[ask].abandon()
         elif current is not ask:
             self.mailbox.forget(ask)
             if self.deferred is not None:
@@ -542,8 +589,12 @@ class Cell(TaskRecord):
             self.system.interrupts.cancel(self.scope)
 
     def refuse(self, item: MessageEnvelope) -> None:
-        """Reject an unsupported message: record a dead letter and fail its ask with `MessageRefused`."""
+        """End the current message with `reject`."""
         self.clear_current()
+        self.reject(item)
+
+    def reject(self, item: MessageEnvelope) -> None:
+        """Reject an unsupported message: record a dead letter and fail its ask with `MessageRefused`."""
         uncharge(item)
         message, sender, ask = item
         self.dead_letter(message, sender, "refused", is_asked=ask is not None)
@@ -683,8 +734,7 @@ class Cell(TaskRecord):
             return
         # A stop or drain lets a handler finish. A restarting actor's scope covers only its wait to restart.
         if mode == "kill" or self.body.interrupt_on_stop or self.state == "restarting":
-            self.signal = "leave"
-            self.scope.cancel()
+            self.interrupt()
 
     def _wake_for_stop(self) -> None:
         """Wake the actor's task, whether it waits for its supervisor or for a message."""

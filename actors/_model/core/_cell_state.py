@@ -79,7 +79,7 @@ SupervisorDecision = Literal[
 LoopSignal = Literal[
     "needs_scope",  # The next handler is async. Reenter the loop inside a cancel scope, which idle actors do not have.
     "abandoned",  # The scope was cancelled because the asker left. Reenter the loop with a new one.
-    "blocked",  # A lane call that a handler has abandoned is still running. Wait for it; see `_blocking`.
+    "blocked",  # Wait before the next message, for an abandoned lane call or for concurrent calls; see `_blocking`.
     "leave",  # End the incarnation before the next message.
 ]
 

@@ -16,9 +16,11 @@ from lifecycle._tasks._task import CancellableTask
 from lifecycle._util._callables import check_synchronous, name_of
 from lifecycle._util._context_manager import contextmanager
 from lifecycle._util._durations import to_optional_seconds, to_seconds
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from lifecycle import DedicatedThread, ThreadStop
 
 from ._background import run_task, thread_raised
+from ._current import call_of
 from ._deferred import deferred_of, sender_of
 from ._dispatch import become, unbecome
 from ._links import links_of
@@ -116,8 +118,8 @@ class ActorContext(Spawner, Generic[M_contra]):
 
     @property
     def sender(self) -> AnyRef | None:
-        """The sender of the current message, or None if it was not sent by an actor."""
-        item = self.cell_.current
+        """The sender of the current message, or None if it was not sent by an actor, and in a batched method."""
+        item = _own_item(self.cell_)
         sender = sender_of(item) if item is not None else None
         return sender.ref if sender is not None else None
 
@@ -125,9 +127,10 @@ class ActorContext(Spawner, Generic[M_contra]):
     def deadline(self) -> float:
         """The time on Trio's clock at which the current ask times out, or `inf` if it has no timeout.
 
-        This is the earlier of the ask's `timeout` and the deadline of the caller's cancel scopes.
+        This is the earlier of the ask's `timeout` and the deadline of the caller's cancel scopes. A stream and a batch
+        have no deadline.
         """
-        item = self.cell_.current
+        item = _own_item(self.cell_)
         if item is None:
             return inf
         _, sender, ask = item
@@ -173,19 +176,24 @@ class ActorContext(Spawner, Generic[M_contra]):
         A `@method` names itself, as in `later(Counter.add)`, so that a direct call cannot take another request's reply.
 
         Return the `DeferredReply` from the handler, and complete it from another handler or a background task. Raises
-        `NotCurrentMessage` if `msg` is not being processed.
+        `NotCurrentMessage` if `msg` is not being processed, and `TypeError` in a streaming, concurrent or batched
+        method.
         """
         self.cell_.check_thread()
+        if self.cell_.calls is not None:
+            _refuse_in_call(self.cell_, "later")
         return deferred_of(self.cell_).later(msg)
 
     def stash(self) -> None:
         """Postpone the current message until `unstash_all`. A caller of `ask` keeps waiting.
 
         Raises `StashFull` if the stash has reached the mailbox limit. At a restart, stashed messages return to the
-        front of the mailbox.
+        front of the mailbox. Raises `TypeError` in a streaming, concurrent or batched method.
         """
         cell = self.cell_
         cell.check_thread()
+        if cell.calls is not None:
+            _refuse_in_call(cell, "stash")
         (cell.deferred or deferred_of(cell)).stash()
 
     def unstash_all(self) -> int:
@@ -437,6 +445,21 @@ def _cleanup(cell: Cell, within: float | None) -> Generator[trio.CancelScope]:
         yield scope
     if scope.cancelled_caught and within is None:  # with `within`, the caller expects a timeout
         cleanup_timed_out(cell, "cleanup")
+
+
+def _own_item(cell: Cell) -> MessageEnvelope | None:
+    """Return the one message that the running code handles. A batch has no single one."""
+    if cell.calls is None or (call := call_of(cell)) is None:
+        return cell.current
+    return None if call.execution.batch_size else call.items[0]
+
+
+def _refuse_in_call(cell: Cell, name: str) -> None:
+    if (call := call_of(cell)) is not None:
+        raise TypeError(
+            f"{call.label()} cannot use context.{name}(), because it streams, is concurrent or is batched. A method"
+            " with concurrent= can await what it needs instead."
+        )
 
 
 def _check_task_function(fn: object) -> None:

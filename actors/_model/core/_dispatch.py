@@ -12,6 +12,7 @@ from actors._errors import InvalidSetting
 from actors._model.mailbox._envelopes import MessageEnvelope, uncharge
 from actors._model.mailbox._queue import NO_HANDLERS, NONE_INLINE
 
+from ._execution import execution_of
 lazy from ._actor import Actor
 lazy from ._cell import Cell
 lazy from ._trace_hooks import traced_async, traced_sync
@@ -50,7 +51,11 @@ def adopt_subclass(cell: Cell, item: MessageEnvelope) -> bool:
 def _wrap_handlers(cell: Cell, wrap_sync: _Wrap, wrap_async: _Wrap) -> None:
     """Replace the actor's tables with copies, whose handlers are wrapped."""
     cell.sync_handlers = {message: wrap_sync(cell, fn) for message, fn in cell.sync_handlers.items()}
-    cell.async_handlers = {message: wrap_async(cell, fn) for message, fn in cell.async_handlers.items()}
+    calls = {} if cell.target is None else cell.target.handlers_.calls  # `RunningCall` does this itself.
+    cell.async_handlers = {
+        message: fn if execution_of(message) in calls else wrap_async(cell, fn)
+        for message, fn in cell.async_handlers.items()
+    }
 
 
 def _releasing_sync(cell: Cell, fn: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:

@@ -151,16 +151,17 @@ class Dispatcher:
             reschedule(task, RESUME)
 
     @enable_ki_protection
-    def deliver_ask(self, box: MessageQueue, ask: Ask, caller: Task | None) -> bool:
-        """Add a request to the mailbox of an idle actor, and take that actor's step now if possible.
+    def step_for(self, task: Task, ask: Ask, caller: Task | None, box: MessageQueue | None = None) -> bool:
+        """Resume the waiting `task` that answers `ask`, and take its step now if possible.
 
-        `caller` is the running task, or None in a task of asyncio. Return whether it must yield even if it has its
-        reply, as when it has used up its slice in that step.
+        If `task` is the parked reader of `box`, this first adds the request to that mailbox. `caller` is the running
+        task, or None in a task of asyncio. Return whether it must yield even if it has its reply, as when it has used
+        up its slice in that step.
         """
-        task, slice_ = box.waiter, self._slice
-        assert task is not None
-        box.waiter = None
-        box.data.append((ask.message, ask.sender, ask))
+        slice_ = self._slice
+        if box is not None:  # In the caller, Ctrl-C could come between this and the wake-up.
+            box.waiter = None
+            box.data.append((ask.message, ask.sender, ask))
         # A nested step would overtake other receivers. This is `has_waiting_receiver`, inlined to save a call.
         if self._queue or (slice_.backlogs and self.has_backlog(task)) or not self._is_open:
             self.wake_in_thread(task)
@@ -190,6 +191,26 @@ class Dispatcher:
             return True
         slice_.renew()
         return False
+
+    @enable_ki_protection
+    def continue_for(self, task: Task, ask: Ask, caller: Task | None) -> None:
+        """Take the steps of the `task` that answers `ask` while it only yields, if no other task is runnable."""
+        rounds = self._rounds
+        if rounds is not None and rounds.is_alone(task) and self._steps.claim_for_nested_step(task):
+            ask.task, ask.is_caller_running = caller, True
+            self._continue_step(task, ask, caller)
+            if self._steps.instruments and caller is not None:
+                self._announce_return(caller)
+
+    @enable_ki_protection
+    def step_or_wake(self, task: Task) -> None:
+        """Resume a waiting task from another one, within the running step if that overtakes no receiver."""
+        if self.may_step(task) and self._steps.claim_for_nested_step(task):
+            self._steps.step(task, caller := trio.lowlevel.current_task())
+            if self._steps.instruments:
+                self._announce_return(caller)
+        else:
+            self.wake_in_thread(task)
 
     def _continue_step(self, task: Task, ask: Ask, caller: Task | None) -> bool:
         """Step the receiver of `ask` while it only yields. Return whether the ask is over."""

@@ -49,7 +49,7 @@ def break_cycles(cell: Cell) -> None:
     """Remove the references from a terminated actor to everything that refers back to it."""
     cell.remains = cell.mailbox.spec, None if cell.ref_ is None else weakref.ref(cell.ref_)
     del cell.mailbox
-    cell.ref_ = cell.context_ = cell.children = cell.deferred = cell.supervisor = None
+    cell.ref_ = cell.context_ = cell.children = cell.deferred = cell.calls = cell.supervisor = None
     cell.sync_handlers = cell.async_handlers = NO_HANDLERS  # Those with a budget or tracer are closures.
     if cell.links is not None and cell.links.stands_for == ():  # Otherwise a watcher's mailbox still reads them.
         cell.links = None

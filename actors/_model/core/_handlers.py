@@ -14,11 +14,13 @@ from lifecycle._util._annotation_reader import annotations_of
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import call_target, is_async_def, is_lambda, layers, resolved, wraps_async
 
+from ._execution import PLAIN, Execution, execution_of
 from ._message import Asked, is_shielded
 from ._methods._decorator import Method
 from ._methods._handlers import check_has_methods, method_handlers
 from ._methods._ref_errors import HANDLES_MARK
 from ._raises import ErrorClasses, catching_async, catching_sync, check_raises, declare
+lazy from ._calls._handler import handle_call
 lazy from ._reply import DeferredReply
 
 COROUTINE: Any = CoroutineType
@@ -125,6 +127,20 @@ def handles(message_type: object, /, *, raises: object = ()) -> object:
     return _Handles[Any, Any](mark)
 
 
+@final
+class CallHandler:
+    """The handler of a streaming, concurrent or batched method, which a `RunningCall` calls."""
+
+    __slots__ = ("call", "execution", "is_shielded", "raises")
+
+    def __init__(
+        self, call: Callable[[Any, Any], Any], execution: Execution, raises: ErrorClasses, is_shielded: bool
+    ) -> None:
+        self.call = call
+        """Takes the actor and a message, or a list of them. Returns an awaitable, or the generator of a stream."""
+        self.execution, self.raises, self.is_shielded = execution, raises, is_shielded
+
+
 @attrs.define(eq=False)
 class HandlerTable:
     """The handlers of an actor class by message class, built when the class is defined."""
@@ -142,6 +158,8 @@ class HandlerTable:
     """The classes that are in the tables only as a cache of `adopt`."""
     names: list[str] = attrs.field(factory=list[str])
     """The names of the handlers in their class."""
+    calls: dict[Execution, CallHandler] = attrs.field(factory=dict[Execution, CallHandler])
+    """The methods for which `async_handlers` has `handle_call`."""
     is_context_checked: bool = False
     """Whether an instance was checked for an attribute named `context` of its own."""
 
@@ -205,7 +223,12 @@ def compile_handlers(cls: type[object]) -> HandlerTable:
     for message_type, (name, method, raises) in found.items():
         table.names.append(name)
         fn = derived[message_type].handler if message_type in derived else _as_function(name, method)
-        if wraps_async(method, guess=True) or is_lambda(method) or _returns_awaitable(method):
+        execution = execution_of(message_type) if message_type in derived else PLAIN
+        if execution.runs_as_call:
+            fn = fn if execution.streams or is_async_def(method) else _awaiting(fn)
+            table.calls[execution] = CallHandler(fn, execution, raises, message_type in table.shielded)
+            table.async_handlers[message_type] = handle_call
+        elif execution.exclusive or _may_await(method):  # An inline ask would pass the barrier.
             fn = fn if is_async_def(method) else _awaiting(fn)
             table.async_handlers[message_type] = catching_async(fn, raises) if raises else fn
         else:
@@ -282,6 +305,11 @@ def _as_function(name: str, method: Any) -> Callable[[Any, Any], Any]:
     if method.__class__ in (FunctionType, partial) or not hasattr(method.__class__, "__get__"):
         return cast("Callable[[Any, Any], Any]", method)
     return trio.lowlevel.disable_ki_protection(lambda actor, message: getattr(actor, name)(message))
+
+
+def _may_await(method: Any) -> bool:
+    """Return whether a handler is async, or may return a coroutine."""
+    return wraps_async(method, guess=True) or is_lambda(method) or _returns_awaitable(method)
 
 
 def _returns_awaitable(method: object) -> bool:

@@ -13,7 +13,6 @@ from typing import Final, final
 import attrs
 import trio
 
-from actors._model.mailbox._envelopes import NO_ITEM
 from actors._model.telemetry._dump import ActorDump, TreeDump
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._tasks._stack import task_stack
@@ -30,7 +29,8 @@ SAMPLE_BATCH: Final = 100
 MAX_ACTORS = 100_000
 
 _FRAMEWORK_FRAMES = tuple(
-    os.path.join(os.path.dirname(__file__), name) for name in (f"_runner{os.sep}", "_body.py:", "_loop.py:")
+    os.path.join(os.path.dirname(__file__), name)
+    for name in (f"_runner{os.sep}", f"_calls{os.sep}", "_body.py:", "_loop.py:")
 )
 """Files whose frames appear in every actor's stack and are omitted from dumps."""
 
@@ -91,17 +91,13 @@ def body_name(cell: Cell) -> str:
 
 def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
     """Return a snapshot of one actor. Capturing the stack dominates the cost."""
-    item = cell.current
-    message, _, _ = item or NO_ITEM
     busy = cell.mailbox.waiter is None and cell.task is not None
     crash = None if cell.recovery is None else cell.recovery.crash
-    label = None if item is None else type(message).__qualname__
     frames: tuple[str, ...] = ()
-    if activities := [*(cell.activities or {}).values()]:
-        label = activities[0].label() + (f" and {len(activities) - 1} more" if activities[1:] else "")
-        busy, frames = True, activities[0].stack() if stack else ()
+    if (work := cell.shown_work) is not None:
+        busy, frames = True, _without_framework(work.stack()) if stack else ()
     elif stack and busy and not cell.awaits_decision:
-        frames = _stack(cell)
+        frames = _without_framework(task_stack(cell.task))
     state: str = cell.state
     if state == "running":
         state = "paused" if cell.system.is_worker_paused_.get(cell) else state if busy else "idle"
@@ -113,19 +109,19 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         body=body_name(cell),
         state=state,
         generation=cell.generation,
-        queued=cell.mailbox.depth,
+        queued=cell.mailbox.queued,
         capacity=cell.mailbox.spec.limit,
         handled=cell.handled,
         abandoned=cell.abandoned,
-        message=label,
+        message=cell.work_label,
         age=cell.age,
         error=None if crash is None else crash.problem,
         stack=frames,
     )
 
 
-def _stack(cell: Cell) -> tuple[str, ...]:
-    return tuple(line for line in task_stack(cell.task) if not any(place in line for place in _FRAMEWORK_FRAMES))
+def _without_framework(stack: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(line for line in stack if not any(place in line for place in _FRAMEWORK_FRAMES))
 
 
 @final
@@ -168,8 +164,8 @@ class _ActorSample:
             sums.abandoned += cell.abandoned - self.abandoned
             self.abandoned = cell.abandoned
         self.set_gauges(
-            len(box.data) + len(box.control),
-            cell.current is not None,
+            box.queued,
+            cell.is_handling,
             0 if cell.waits is None else len(cell.waits.asks),
         )
 

@@ -236,7 +236,7 @@ def serve(cell: Cell, is_new_task: bool = False) -> Generator[object, Outcome[No
                     continue
                 if box.can_pop and data:
                     item = data.popleft()
-                elif not (data or box.control) or (item := box.take()) is None:
+                elif not (data or box.control) or (item := (box.methods or box).take()) is None:
                     break
                 left -= 1
                 cell.current = item

@@ -10,6 +10,7 @@ from lifecycle._util._contents import class_only
 from lifecycle._util._text import cause_repr
 lazy from actors._model.routing._topic import Topic
 
+from ._execution import execution_of
 lazy from ._ref import AnyRef
 
 R = TypeVar("R")  # Invariant, or a type checker would accept a reply of any type for a `Request[R]`.
@@ -163,6 +164,6 @@ class ControlTypes(dict[type[object], bool]):
             self.clear()
             self.data_types.clear()
         answer = self[message_type] = is_control(message_type)
-        if not answer:
+        if not answer and not execution_of(message_type).streams:  # `offer` checks how a stream is requested.
             self.data_types.add(message_type)
         return answer

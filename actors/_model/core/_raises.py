@@ -97,14 +97,19 @@ def _fail_if_declared(cell: Cell, item: MessageEnvelope | None, raised: BaseExce
 
     The caller gets the first member of such a group. Its `except` clause then works however many tasks have failed.
     """
-    is_from_nursery = type(raised) is ExceptionGroup and ExceptionGroup not in raises  # `Exception` matches it too.
-    errors = [raised] if isinstance(raised, raises) and not is_from_nursery else leaves(raised)
-    if item is None or not all(isinstance(error, raises) for error in errors):
+    if item is None or not (errors := declared_errors(raised, raises)):
         return False
     is_received = deferred_of(cell).fail_request(item, errors[0])
     for error in errors[1:] if is_received else errors:
         log_unreceived(cell, type(item[0]), error)
     return True
+
+
+def declared_errors(raised: BaseException, raises: ErrorClasses) -> list[BaseException]:
+    """Return `raised`, or the members of a group from a nursery. Return nothing unless all of them are declared."""
+    is_from_nursery = type(raised) is ExceptionGroup and ExceptionGroup not in raises  # `Exception` matches it too.
+    errors = [raised] if isinstance(raised, raises) and not is_from_nursery else leaves(raised)
+    return [*errors] if all(isinstance(error, raises) for error in errors) else []
 
 
 def log_unreceived(cell: Cell, message_type: type[object], error: BaseException) -> None:

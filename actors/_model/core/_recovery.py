@@ -138,6 +138,8 @@ def fail_incarnation(cell: Cell, handling: type[object] | None = None) -> Exit:
     """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
     cell.mailbox.inline = NO_HANDLERS
     cause = combine_failures(cell.failures or [])
+    if cell.calls is not None:
+        handling, cell.calls.crashed_in = handling or cell.calls.crashed_in, None
     record_crash(cell, cause, None if handling is None else handling.__qualname__)
     if cell.supervisor is not None and cell.is_ready:  # it is logged, and the supervisor keeps it
         clear_locals(cause)
@@ -300,6 +302,8 @@ def halt(cell: Cell, cause: Exception) -> None:
         cell.supervision = "halting"
         cell.signal = "leave" if cell.signal in (None, "blocked") else cell.signal
         cell.mailbox.inline = NO_HANDLERS
+        if cell.calls is not None and cell.calls.slots is not None:
+            cell.calls.slots.pause_for_restart()
         cell.mailbox.wake()
 
 
@@ -308,8 +312,7 @@ def halt_now(cell: Cell) -> None:
     if cell.halting and cell.as_supervisor is None and cell.child_group is not None:
         cell.child_group.close("kill")
     if cell.halting and cell.scope is not None:
-        cell.signal = "leave"
-        cell.scope.cancel()
+        cell.interrupt()
 
 
 async def wait_decision(cell: Cell) -> SupervisorDecision:

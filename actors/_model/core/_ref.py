@@ -18,6 +18,8 @@ Rejected:
 - A cancel scope for `timeout`. It costs about ten times as much as an inline ask.
 """
 
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from math import inf
 from threading import get_ident
@@ -33,7 +35,7 @@ from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_received
 lazy from actors._model.mailbox._queue import MessageQueue
 
-from ._current import current_cell
+from ._current import call_of, current_cell, current_reader
 from ._deadlock import TrackedWait, begin_ask, end_ask, stop_edges
 from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
@@ -41,6 +43,7 @@ from ._internals import cell_of
 from ._methods._ref_errors import missing_attribute
 from ._open_scopes import INNERMOST_SCOPE, uncancelled_task
 from ._reply import Ask, check_timeout, raise_timeout
+lazy from ._calls._stream import Stream
 lazy from ._cell import Cell
 lazy from ._message import Asked, Exit
 lazy from ._trace_hooks import ask_traced
@@ -122,8 +125,8 @@ class Ref(Generic[M_contra]):
 
     @property
     def depth(self) -> int:
-        """The number of messages in the actor's mailbox."""
-        return self._mailbox.depth
+        """The number of messages in the actor's mailbox, including the calls that wait for a slot."""
+        return self._mailbox.queued
 
     def tell(self, msg: M_contra, /) -> None:
         """Send `msg` without waiting (fire and forget). Never blocks and never runs the handler.
@@ -260,11 +263,11 @@ class Ref(Generic[M_contra]):
             box.open()  # The first request to an idle actor can then take its step too.
         if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
-        blocks_asker = asker is not None and begin_ask(asker, ask, caller)
+        blocks_asker = (asker is not None or current_reader() is not None) and begin_ask(asker, ask, caller)
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))
-            elif slice_.dispatcher.deliver_ask(box, ask, caller) and ask.done:
+            elif slice_.dispatcher.step_for(box.waiter, ask, caller, box) and ask.done:
                 await cancel_shielded_checkpoint()  # The handler has run, so the caller must get its reply.
                 slice_.renew()
             reply: R = ask.value if ask.done and ask.error is None else await ask.wait()
@@ -272,6 +275,41 @@ class Ref(Generic[M_contra]):
         finally:
             if blocks_asker:
                 end_ask(ask)
+
+    def stream[T](self, msg: Asked[M_contra, AsyncIterator[T]], /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        """Call a method that is an async generator, and read its items in an `async with` block, on Trio or asyncio.
+
+        Entering the block sends the request. The generator then makes its first item, and resumes whenever you ask for
+        another, unless it has `ahead=`. Leaving the block cancels it, unless it has `shield=True`, and does not wait.
+        Its `finally` still runs before the actor takes your next message.
+
+        A stream has no timeout of its own. A timeout or cancellation around one `anext` loses no item, so you can read
+        again. One task at a time may read.
+
+        Entering and reading raise the errors of `ask`. A failure comes after the earlier items, so a loop that ends
+        without an exception has got all items. `AskCycle` also means that the consumer would wait for an actor that
+        waits for this stream to be read. When a shutdown begins, a stream that the main function of `actors.run` reads
+        raises `ActorStopped`. Raises `TypeError` if the method is not a generator.
+
+        Example::
+
+            from collections.abc import AsyncIterator
+
+            class Speller(Actor):
+                @method
+                async def spell(self, word: str) -> AsyncIterator[str]:
+                    for letter in word:
+                        yield letter
+
+            speller = await system.spawn(Speller)
+            async with speller.stream(Speller.spell("hi")) as letters:
+                assert [letter async for letter in letters] == ["h", "i"]
+        """
+
+        async def choose() -> Ref[Any]:
+            return self
+
+        return Stream[T](msg, choose)
 
     async def _ask_by_offer(self, ask: Ask) -> Any:
         """Continue `ask` without the fast path, as for a mailbox that is full, closed, traced or in a shutdown."""
@@ -281,7 +319,7 @@ class Ref(Generic[M_contra]):
             source = await cell.system.shutdown_.intake.before_request(cell, asker)
         if box.closed:
             box.check_late_request((ask.message, asker, ask))
-        blocks_asker = asker is not None and begin_ask(asker, ask, current_task())
+        blocks_asker = begin_ask(asker, ask, current_task())
         try:
             if (tracer := cell.system.tracer) is None:
                 return await self._offer_and_wait(ask)
@@ -301,7 +339,7 @@ class Ref(Generic[M_contra]):
     async def _ask_deferred(self) -> Any:
         """Wait for the reply to a message that an inline handler stashed or deferred."""
         ask = take_inline_ask(self._mailbox.cell)
-        blocks_asker = ask.sender is not None and begin_ask(ask.sender, ask, current_task(), is_accepted=True)
+        blocks_asker = begin_ask(ask.sender, ask, current_task(), is_accepted=True)
         try:
             return await ask.wait()
         finally:
@@ -357,8 +395,9 @@ class Ref(Generic[M_contra]):
             cell.system.dormant_.end_now(cell, mode)
         else:
             cell.end(mode)
-        try:  # Only an actor can be part of a deadlock.
-            exit_ = await (cell.wait_ended() if current_cell() is None else self._wait_ended(operation))
+        try:
+            may_deadlock = current_cell() is not None or current_reader() is not None
+            exit_ = await (self._wait_ended(operation) if may_deadlock else cell.wait_ended())
         finally:
             if reminder is not None:
                 reminder.cancel()
@@ -369,7 +408,10 @@ class Ref(Generic[M_contra]):
         if self.alive:
             self._mailbox.cell.check_thread()
         here: Cell | None = current_cell()
-        if here is None or here.task not in set(enclosing_tasks()):
+        if here is None:
+            return
+        call = call_of(here)
+        if (here.task if call is None else call.task) not in set(enclosing_tasks()):
             return
         target = self._mailbox.cell.stop_target
         if target in here.lineage():

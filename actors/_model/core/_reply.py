@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
 from math import inf
-from typing import Any, NoReturn, final
+from typing import Any, NoReturn, Protocol, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -27,6 +27,18 @@ lazy from ._cell import Cell
 FAILED_BY_HANDLER = sentinel("FAILED_BY_HANDLER")
 """The `value` of an ask that a declared exception has failed. A task may still hold its `DeferredReply`, and cannot
 know that, so its reply must not crash the actor as a second reply."""
+
+
+class Flow(Protocol):
+    """The backpressure of a stream, as its receiver sees it; see `_calls._producer`."""
+
+    def count(self, size: int, /) -> bool:
+        """Count an item, which takes `size` bytes if it is serialized. Return whether it is marked."""
+        ...
+
+    def acknowledge(self) -> None:
+        """Report that the consumer has asked for the item after a marked one."""
+        ...
 
 
 class Ask:
@@ -73,6 +85,15 @@ class Ask:
     def wants_value(self) -> bool:
         """Whether anyone reads the value of the reply."""
         return True
+
+    @property
+    def takes_items(self) -> bool:
+        """Whether this is the request of a stream, so that `emit` may precede the reply."""
+        return False
+
+    def emit(self, value: object, flow: Flow) -> None:
+        """Deliver an item of a stream. This must call `flow.count`, unless it abandons the request."""
+        raise NotImplementedError
 
     def count_if_late(self) -> None:
         """Count the reply that is being given, if the caller has stopped waiting."""

@@ -62,9 +62,9 @@ class SystemCore:
         "_owns_runtime", "_reason", "_report", "_token", "_tracebacks", "abandoned_calls_", "advises_wait_idle_",
         "block_", "body_scope_", "can_read_deadlines_", "census", "changes", "clock_", "components_", "control_types",
         "crashes", "dead_letters", "dormant_", "group", "handled_by_ended_", "has_failed_manager_", "inline",
-        "interrupted_errors", "interrupts", "is_worker_paused_", "late_replies", "nesting_", "new_context_", "node_id",
-        "opened_at", "public", "random", "resources_", "root", "service", "shutdown_", "slice", "starts_", "timers",
-        "tracer", "unseen_failures", "warning_for_service_", "warnings_", "within_",
+        "interrupted_errors", "interrupts", "is_worker_paused_", "late_replies", "main_task_", "nesting_",
+        "new_context_", "node_id", "opened_at", "public", "random", "resources_", "root", "service", "shutdown_",
+        "slice", "starts_", "timers", "tracer", "unseen_failures", "warning_for_service_", "warnings_", "within_",
     )  # fmt: skip
 
     def __init__(
@@ -99,6 +99,8 @@ class SystemCore:
         self.abandoned_calls_: dict[Cell, list[tuple[Call[Any], BlockingCall]]] = {}
         """The lane calls of each actor that may still be running, although their tasks no longer wait."""
         self.group.tree.owner_of_call = owner_of_call
+        self.main_task_: trio.lowlevel.Task | None = None
+        """The task of the main function of `actors.run` or `tenure run`."""
         self.crashes: int = 0
         self.interrupted_errors: int = 0
         self.late_replies: int = 0

@@ -207,6 +207,11 @@ class EmptyRounds:
         task.custom_sleep_data = None
         return True
 
+    def is_alone(self, task: Task) -> bool:
+        """Return whether `task` is the only one that waits for the next round."""
+        runnable = self._runner.runq
+        return len(runnable) == 1 and runnable[0] is task
+
     def claim_if_alone(self, task: Any) -> bool:
         """Claim `task` and return True, if it has yielded and the next round would run nothing else.
 

@@ -13,6 +13,7 @@ from actors._errors import ActorError, InvalidSetting
 from actors._model.mailbox._envelopes import TickMark, TimerEnvelope, timer_of
 lazy from actors._model.mailbox._blocked_sends import BlockedSend
 
+from ._execution import execution_of, not_streamed
 from ._message import is_control
 from ._recovery import task_failed
 from ._reply import AskTimeouts
@@ -163,7 +164,7 @@ class Timer:
                 blocked = box.add_blocked_send(tick, self._sent)
                 blocked.notify_on_close = True
                 box.admit()
-                if box.waiting and box.waiting[-1] is blocked:
+                if blocked.is_last:
                     self._blocked = blocked
                     return
         except Exception as error:  # such as an unserializable message; it must not stop the shared timer task
@@ -218,6 +219,8 @@ class Timers:
     ) -> Timer:
         """Start a timer owned by `cell`. Raise `InvalidSetting`, `ActorStopped`, or `ActorError` at the limit."""
         cell.check_thread()
+        if execution_of(type(message)).streams:
+            raise not_streamed(type(message))
         if to is not cell:
             to.check_thread()
         if cell.exit is not None:

@@ -11,6 +11,7 @@ from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from actors._model.core._deadlock import Edge, TrackedWait
 from actors._model.core._waits import RESUME
+lazy from actors._model.core._calls._waits import call_edges
 
 lazy from ._envelopes import MessageEnvelope
 lazy from ._queue import MessageQueue
@@ -42,6 +43,11 @@ class BlockedSend:
         """Whether the sender has been cancelled."""
         _, _, ask = self.item
         return self.cancelled if ask is None else ask.abandoned
+
+    @property
+    def is_last(self) -> bool:
+        """Whether it is the newest of the waiting sends. A new one that is not has been admitted at once."""
+        return bool(self.mailbox.waiting and self.mailbox.waiting[-1] is self)
 
     def abort(self, _: object) -> Abort:
         if self.is_wakeup_delayed:
@@ -99,13 +105,17 @@ async def send_when_space(box: MessageQueue, item: MessageEnvelope) -> None:
 
     def edges() -> list[Edge]:
         is_over = parked is not None and parked.task is None
-        return [(box.cell,)] if not is_over and box.needs_receiver(item) else []
+        if is_over:
+            return []
+        if box.methods is not None and box.methods.full_queue(item) is not None:
+            return call_edges(box.cell, item)
+        return [(box.cell,)] if box.needs_receiver(item) else []
 
     with TrackedWait(edges) as wait:
         parked = wait.send = box.add_blocked_send(item)
-        if box.waiting and box.waiting[-1] is parked:
+        if parked.is_last:
             parked.task = task = current_task()
-            wakeups = box.slice.wakeups
+            wakeups = box.slice.wakeups if parked.mailbox is box else None
             parked.is_bulk = wakeups is not None and wakeups.note_blocked(task, box)
             await wait_task_rescheduled(parked.abort)
             if wakeups is not None:

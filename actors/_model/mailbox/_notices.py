@@ -40,14 +40,19 @@ class HeldNotices:
 
     def add(self, notice: SystemEnvelope) -> None:
         """Hold `notice`, or pass it to the control queue if it has nothing to wait for."""
+        if not self.hold(notice):
+            self._box.put_control(notice)
+
+    def hold(self, notice: SystemEnvelope) -> bool:
+        """Hold `notice` and return True, if it has something to wait for."""
         data = self._box.data
         self._counts.update(sender for _, sender, _ in islice(reversed(data), len(data) - self._counted))
         self._counted = len(data)
         for sender in _senders(notice.about):
             if sender in self._counts or self._is_blocked(sender):
                 self._held.setdefault(sender, []).append(notice)
-                return
-        self._box.put_control(notice)
+                return True
+        return False
 
     def _is_blocked(self, sender: Cell) -> bool:
         # A local actor's blocked sends end with its tasks and timers. Those of a remote actor or a proxy outlive it.

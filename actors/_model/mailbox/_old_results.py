@@ -6,7 +6,7 @@ nobody would repeat it: input that a child reads by itself, and the results of o
 
 from trio.lowlevel import Task
 
-from actors._model.core._current import SERVICE_OWNER
+from actors._model.core._current import SERVICE_OWNER, handled_item
 from actors._model.core._deferred import sender_of
 from actors._model.stopping._origin import origin_of
 from actors._model.stopping._work import is_internal
@@ -27,12 +27,13 @@ def is_old_result(parent: Cell, item: MessageEnvelope, task: Task | None = None)
     if origin != "handler":
         is_service_task = (SERVICE_OWNER.get() if task is None else task.context.get(SERVICE_OWNER)) is child
         return is_service_task or (origin == "hook" and child.ending is not None)
-    if child.current is None or not needs_processing(child.current):  # A job or a timer brings new input.
+    handled = handled_item(child)
+    if handled is None or not needs_processing(handled):  # A job or a timer brings new input.
         return False
-    cause = sender_of(child.current)
+    cause = sender_of(handled)
     requester = None if cause is None else cause.local_actor
     if requester is parent or requester is None:
         return requester is parent
     # A connection gets its client's requests as asks, and a worker passes on jobs. Their senders get a confirmation.
-    is_told = child.current[2] is None and child.current[1] is not INLINE
+    is_told = handled[2] is None and handled[1] is not INLINE
     return is_told and not is_internal(requester) and parent in requester.lineage()

@@ -42,8 +42,9 @@ from typing import Any, ClassVar, assert_never, cast
 import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
 
-from actors._errors import MailboxFull, WrongThread
+from actors._errors import AskCycle, MailboxFull, WrongThread
 from actors._model.core._deadlock import must_await
+from actors._model.core._execution import execution_of, not_streamed
 from actors._model.core._namespace import children_of
 from actors._model.core._open_scopes import is_cancelled
 from actors._model.stopping._origin import origin_of
@@ -67,6 +68,7 @@ from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
 from ._settings import CoalescePolicy, DropStalePolicy, Mailbox, NamedPolicy
+lazy from ._method_queues import MethodQueues
 lazy from ._wakeups import BulkSenders, DelayedWakeups
 
 NO_HANDLERS: dict[type[object], Any] = {}
@@ -80,6 +82,13 @@ DISCARD_PAUSE = 0.001
 
 _NO_ITEMS: deque[MessageEnvelope] = deque(maxlen=0)
 """Stands in for every unallocated queue, so that readers need no check for None."""
+
+
+def check_streamed(item: MessageEnvelope) -> None:
+    """Raise `TypeError` for a streaming message that was not sent with `stream`."""
+    message, _, ask = item
+    if execution_of(type(message)).streams and (ask is None or not ask.takes_items):
+        raise not_streamed(type(message))
 
 
 class MessageQueue:
@@ -110,6 +119,7 @@ class MessageQueue:
         "is_filtered",
         "is_gated",
         "keys",
+        "methods",
         "on_drop",
         "postponed",
         "slice",
@@ -131,7 +141,7 @@ class MessageQueue:
         """Whether `take` would only pop `data`, so that the reader may do that itself."""
         self.waiter: trio.lowlevel.Task | None = None
         self.postponed: trio.lowlevel.Task | None = None
-        """The reader instead of `waiter`, while a hand-off may process its messages; see `core._inline`."""
+        """The reader instead of `waiter`, while it is in `doze`, or a hand-off may process its messages."""
         self.inline: dict[type[object], Any] = NO_HANDLERS
         self.waiting: deque[BlockedSend] | None = None
         self.bulk_senders: BulkSenders | None = None
@@ -152,11 +162,23 @@ class MessageQueue:
         """Gets each tell that comes after the mailbox has closed, and returns whether it has found a recipient."""
         self.keys: CoalescingKeys | None = None
         self.arrivals: ArrivalTimes | None = None
+        self.methods: MethodQueues | None = None
+        """The queues of concurrent methods. While it is set, the reader calls its `take` instead of this one's."""
 
     @property
     def depth(self) -> int:
         """The number of queued messages, excluding blocked sends."""
         return len(self.data) + len(self.control)
+
+    @property
+    def queued(self) -> int:
+        """Like `depth`, but include the calls that wait for a slot."""
+        return self.depth if self.methods is None else self.depth + self.methods.depth
+
+    @property
+    def parts(self) -> tuple[MessageQueue, ...]:
+        """The queues of its methods, and then this one."""
+        return (self,) if self.methods is None else (*self.methods.all, self)
 
     @property
     def has_space(self) -> bool:
@@ -216,6 +238,17 @@ class MessageQueue:
         self.waiter = current_task()
         await wait_task_rescheduled(self.abort_park)
 
+    @trio.lowlevel.enable_ki_protection
+    async def doze(self) -> None:
+        """Like `park`, but do not count as idle. No inline ask then passes, and a new message need not end the wait."""
+        self.postponed = current_task()
+        await wait_task_rescheduled(self.abort_park)
+
+    def end_doze(self) -> None:
+        """Wake the reader if it is in `doze`."""
+        if self.postponed is not None:
+            self.wake()
+
     def busy_error(self) -> trio.BusyResourceError:
         """Return the error for a second reader."""
         return trio.BusyResourceError(f"Another task is already reading the inbox of {self.cell.path}")
@@ -242,9 +275,10 @@ class MessageQueue:
             notice.about = about
             if about is not None and self.abandoned_count:
                 self._reclaim()
-            self._put_notice(notice)
+            self.put_notice(notice)
 
-    def _put_notice(self, notice: SystemEnvelope) -> None:
+    def put_notice(self, notice: SystemEnvelope) -> None:
+        """Queue a framework message, or hold it while messages of the actor that it is about are queued."""
         if notice.about is None or not (self.data or self.waiting):
             self.put_control(notice)
         else:
@@ -260,11 +294,15 @@ class MessageQueue:
         """
         if self.slice.thread != get_ident():
             raise WrongThread(self.cell.path)
+        message, _, _ = item
+        if type(message) not in self.data_types:
+            check_streamed(item)
         if (self.closed or self.is_filtered) and not self._accepts_during_stop(item):
             return True
+        if self.methods is not None and (is_accepted := self.methods.offer(item)) is not None:
+            return is_accepted
         if self.waiter is None or self.waiter is DORMANT or self.spec.limit == 1:
             self.note_backlog()
-        message, _, _ = item
         if self.is_control[type(message)]:
             self.put_control(self._accept_control(item))
             return True
@@ -338,7 +376,7 @@ class MessageQueue:
         """Return the envelope for the control queue, or raise `MailboxFull`."""
         limit = self.spec.control_limit
         if len(self.control) >= limit:
-            for abandoned in self._pop_control(is_abandoned):
+            for abandoned in self.pop_control(is_abandoned):
                 self.cell.skip(abandoned)
             if len(self.control) >= limit:
                 raise MailboxFull(self.cell.path, limit, len(self.control))
@@ -373,7 +411,12 @@ class MessageQueue:
                 _, sender, _ = item
                 if sender is self.cell and must_await(self.cell, current_task()):
                     raise self.full()  # waiting for its own mailbox would deadlock
-                await send_when_space(self, item)
+                try:
+                    await send_when_space(self, item)
+                except AskCycle:
+                    if sender is self.cell:  # All its slots have calls that wait for space in their own queue.
+                        raise self.full() from None
+                    raise
             elif self.dropped != dropped:
                 # Such a mailbox never blocks, so a loop would starve every other task. This counts, and reads no clock,
                 # so that a short burst drops the same messages in every run.
@@ -417,7 +460,7 @@ class MessageQueue:
 
     def release(self) -> None:
         """Undo `open` for an empty, plain queue. The caller must not keep a reference to `data`."""
-        if self.fast_path_limit and not (self.data or self.waiting or self.held):
+        if self.fast_path_limit and not (self.data or self.waiting or self.held or self.methods):
             self.data, self.fast_path_limit = _NO_ITEMS, 0
 
     def put_control(self, item: MessageEnvelope) -> None:
@@ -465,7 +508,7 @@ class MessageQueue:
             return None
         item = self.data.popleft() if self.arrivals is None else self.arrivals.take_fresh()
         if not self.waiting and self.held is None:
-            self.can_pop = self.arrivals is None and not self.control
+            self.can_pop = self.arrivals is None and self.methods is None and not self.control
         elif item is not None:
             self._release_behind(item)
         return item
@@ -505,22 +548,23 @@ class MessageQueue:
         self._reindex()
         if data:  # The notices that are ready may be about the senders of these messages.
             for notice in self.pop_notices():
-                self._put_notice(notice)
+                self.put_notice(notice)
         self.wake()
 
     def has_notice(self, about: Cell) -> bool:
         """Return whether a termination notice for `about` is queued or held."""
-        if self.held is not None and self.held.has(about):
+        if any(part.held is not None and part.held.has(about) for part in self.parts):
             return True
         return bool(self.control) and self._indexed_control().has_notice(about)
 
     def take_notices(self, about: Cell | None = None) -> None:
         """Remove the queued and held termination notices for `about`, or all of them if it is None."""
         self.pop_notices(about)
-        if about is None:
-            self.held = None
-        elif self.held is not None:
-            self.held.remove(about)
+        for part in self.parts:
+            if about is None:
+                part.held = None
+            elif part.held is not None:
+                part.held.remove(about)
 
     def _indexed_control(self) -> IndexedQueue:
         if not isinstance(self.control, IndexedQueue):
@@ -534,10 +578,10 @@ class MessageQueue:
             return []
         if about is not None:
             return self._indexed_control().pop_notices(about)
-        notices = self._pop_control(lambda item: isinstance(item, SystemEnvelope) and item.about is not None)
+        notices = self.pop_control(lambda item: isinstance(item, SystemEnvelope) and item.about is not None)
         return cast("list[SystemEnvelope]", notices)
 
-    def _pop_control(self, matches: Callable[[MessageEnvelope], bool]) -> list[MessageEnvelope]:
+    def pop_control(self, matches: Callable[[MessageEnvelope], bool]) -> list[MessageEnvelope]:
         """Remove and return these messages of the control queue. The others keep their order."""
         removed: list[MessageEnvelope] = []
         for _ in range(len(self.control)):
@@ -552,9 +596,11 @@ class MessageQueue:
     def remove_all(
         self, matches: Callable[[MessageEnvelope], bool], release: Callable[[MessageEnvelope], None]
     ) -> None:
-        """Remove these messages from both queues, and pass each to `release`."""
+        """Remove these messages from all queues, and pass each to `release`."""
+        if self.methods is not None:
+            self.methods.unload()
         self._remove(matches, release)
-        for item in self._pop_control(matches):
+        for item in self.pop_control(matches):
             release(item)
         self.cell.note_lower_load()
 
@@ -565,7 +611,9 @@ class MessageQueue:
     # -- backpressure
 
     def add_blocked_send(self, item: MessageEnvelope, on_admitted: Callable[[], None] | None = None) -> BlockedSend:
-        """Append a message to the FIFO queue of sends that wait for space."""
+        """Append a message to the FIFO queue of sends that wait for space, here or in the queue of its method."""
+        if self.methods is not None and (queue := self.methods.full_queue(item)) is not None:
+            return queue.add_blocked_send(item, on_admitted)
         parked = BlockedSend(self, item)
         parked.on_admitted = on_admitted
         _, _, ask = item
@@ -634,6 +682,8 @@ class MessageQueue:
             self.on_sender_cancelled()
         else:
             self.abandoned_count += 1
+        if self.methods is not None:
+            self.methods.forget(ask)
 
     def _reclaim(self) -> None:
         """Remove abandoned asks."""
@@ -680,8 +730,7 @@ class MessageQueue:
     def accept_results(self) -> None:
         """Undo `discard_old_results`."""
         children_of(self.cell).has_old_results, self.is_filtered = False, self.is_gated
-        if not self.closed:
-            self.reopen()
+        self.restore_fast_path()
 
     def _discards_as_old(self, item: MessageEnvelope, task: trio.lowlevel.Task | None = None) -> bool:
         cell = self.cell
@@ -698,6 +747,9 @@ class MessageQueue:
         self.fast_path_limit = 0
         if self.inline is not NO_HANDLERS:
             self.inline = NONE_INLINE
+        if self.methods is not None:
+            self.methods.unblock()
+            self.methods.end_lingers()
         if not self.waiting:
             return
         waiting, self.waiting = self.waiting, deque()
@@ -707,11 +759,15 @@ class MessageQueue:
                 parked.refuse()
             else:
                 self.waiting.append(parked)
+        if self.methods is not None:
+            self.admit()
         if self.held is not None:
             self.held.recheck()
 
     def accepts_late(self, item: MessageEnvelope) -> bool:
-        """Return whether the closed mailbox takes `item` anyway, because it is from a child that needs this actor."""
+        """Return whether the closed mailbox takes `item` anyway, for a child that needs this actor or for its calls."""
+        if self.methods is not None and self.methods.is_needed_by_calls(item):
+            return True
         return self.cell.delegates is not None and self.cell.delegates.accepts_from(item[1])
 
     def check_late_request(self, item: MessageEnvelope) -> None:
@@ -735,6 +791,9 @@ class MessageQueue:
         self.slice.backlogs.pop(self, None)
         self.fast_path_limit = 0
         self.inline = NO_HANDLERS
+        if self.methods is not None:
+            self.methods.unblock()
+            self.methods.end_lingers()
         waiting, self.waiting = self.waiting, None
         for parked in waiting or ():
             _, _, ask = parked.item
@@ -759,12 +818,20 @@ class MessageQueue:
     def reopen(self) -> None:
         """Accept messages again."""
         self.closed = False
+        self.restore_fast_path()
+
+    def restore_fast_path(self) -> None:
+        """Turn the fast path on again, unless something still needs each message to go through `offer`."""
         needs_offer = not self.has_fast_path or self.is_filtered or self.keys is not None or self.arrivals is not None
-        if self.data is not _NO_ITEMS and not needs_offer:
+        if self.methods is not None and self.methods.needs_offer:
+            needs_offer = True
+        if self.data is not _NO_ITEMS and not (needs_offer or self.closed):
             self.fast_path_limit = self.spec.limit
 
     def flush(self, reason: DeadReason) -> None:
         """Discard all queued messages in order. Asks fail, and tells become dead letters."""
+        if self.methods is not None:
+            self.methods.unload()
         self.held = None
         for queue in (self.control, self.data):
             while queue:

@@ -25,7 +25,7 @@ def is_for_key(cell: Cell, item: MessageEnvelope) -> bool:
 
 def pass_on_backlog(cell: Cell, successor: Callable[[], Cell]) -> None:
     """Close the mailbox, and move the key's messages ahead of those that `successor` has got since."""
-    has_progress = cell.current is not None and is_for_key(cell, cell.current)
+    has_progress = any(is_for_key(cell, item) for item in cell.handling())
     told: list[MessageEnvelope] = []
 
     def may_pass_on(item: MessageEnvelope) -> bool:

@@ -1,7 +1,9 @@
 """`PerKey`, the public interface."""
 
-from collections.abc import Hashable
+from collections.abc import AsyncIterator, Hashable
+from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
+from functools import partial
 from math import inf
 from typing import Any, final
 
@@ -10,6 +12,7 @@ import trio
 from actors._errors import ActorStopped
 from actors._model.core._start import start_cell
 from lifecycle._util._durations import to_seconds
+lazy from actors._model.core._calls._stream import Stream
 lazy from actors._model.core._message import Asked
 lazy from actors._model.core._namespace import ChildNamespace
 lazy from actors._model.core._ref import AnyRef, Ref
@@ -103,6 +106,15 @@ class PerKey[K: Hashable, M]:
             ref = successor
             if timeout is not None:
                 left = max(0.0, began + to_seconds(timeout) - table.clock())
+
+    def stream[T](self, key: K, msg: Asked[M, AsyncIterator[T]], /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        """Read a stream from the actor of `key`, which does not expire meanwhile. See `Ref.stream`."""
+        table = self._table
+
+        async def choose() -> Ref[M]:
+            return table.recipient(key, msg)
+
+        return Stream[T](msg, choose, partial(table.next_recipient, key, msg))
 
     def start_soon(self, key: K, /) -> Ref[M]:
         """Start the actor of `key` unless it has one, without waiting. Like a message, this postpones its expiry.

@@ -248,7 +248,7 @@ class KeySupervisor:
 
 def _has_work(cell: Cell) -> bool:
     """Return whether the actor starts, or has a message, a deferred reply or a `start_service` task to finish."""
-    is_handling = cell.current is not None and timer_of(cell.current) is None
+    is_handling = any(timer_of(item) is None for item in cell.handling())
     owes_reply = cell.deferred is not None and cell.deferred.owes_reply
     tasks = () if cell.child_group is None else cell.child_group.scan_tasks()
     has_service = any(type(task) is TaskHandle and task.kind == "service" for task in tasks)

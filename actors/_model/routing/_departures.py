@@ -3,7 +3,7 @@
 import weakref
 from typing import Any, final
 
-from actors._model.core._current import current_cell
+from actors._model.core._current import current_cell, handled_item
 from actors._model.core._deferred import sender_of
 from actors._model.core._internals import cell_of
 from actors._model.stopping._losses import has_stopped_too_early, note_dropped
@@ -55,5 +55,5 @@ class Departures:
             return bool(self._drained)
         if origin_of(sender, system) == "task":
             return False
-        cause = None if sender.current is None else sender_of(sender.current)
+        cause = None if (item := handled_item(sender)) is None else sender_of(item)
         return bool(self._drained - {each.body.kind for each in (sender, cause) if each is not None})

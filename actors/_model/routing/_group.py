@@ -8,7 +8,8 @@ A `Route` is a sans-I/O algorithm that picks a member. `Router` adds availabilit
 # Routing reads the mailboxes of the members for each message; see `_internals`.
 # pyright: reportPrivateUsage=false
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from math import inf
 from threading import get_ident
@@ -26,6 +27,7 @@ from actors._model.core._ref import Ref, checked_cell_of
 from actors._model.core._reply import check_timeout, raise_timeout
 from actors._model.mailbox._envelopes import MessageEnvelope, marked
 from lifecycle._util._callables import check_synchronous
+lazy from actors._model.core._calls._stream import Stream
 lazy from actors._model.core._message import Asked
 lazy from actors._model.mailbox._queue import MessageQueue
 
@@ -263,6 +265,17 @@ class Router[M]:
             if isinstance(self._route, LeastLoaded):  # Other routes would pick that member all the same.
                 self.group.may_be_held_up_ = True
             raise
+
+    def stream[T](self, msg: Asked[M, AsyncIterator[T]], /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        """See `Ref.stream`. Entering the block picks the member, and waits for an available one as `send` does."""
+
+        async def choose() -> Ref[M]:
+            ref = self.pick(msg)
+            if not ref._mailbox.is_available and self._should_wait(ref, msg):
+                return await self.group.backpressure_.wait_for_member() or ref
+            return ref
+
+        return Stream[T](msg, choose)
 
     def _should_wait(self, picked: Ref[M], msg: object) -> bool:
         box = picked._mailbox

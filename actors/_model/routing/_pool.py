@@ -9,8 +9,8 @@ Rejected: A router actor, as in Akka. Each message would cross two mailboxes, an
 # Routing reads the mailboxes of the members for each message; see `_internals`.
 # pyright: reportPrivateUsage=false
 
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
 from functools import cached_property
 from itertools import chain
@@ -102,6 +102,10 @@ class Pool[M](Ref[M]):
     async def ask[R](self, msg: Asked[M, R], /, *, timeout: float | timedelta | None = None) -> R:  # noqa: ASYNC109
         """See `Ref.ask`."""
         return await self.router.ask(msg, timeout=timeout)
+
+    def stream[T](self, msg: Asked[M, AsyncIterator[T]], /) -> AbstractAsyncContextManager[AsyncIterator[T]]:
+        """See `Router.stream`."""
+        return self.router.stream(msg)
 
     async def map[T, R](self, request: Callable[[T], Asked[M, R]], items: Iterable[T], /) -> list[R]:
         """Ask `request(item)` for each item, and return the replies in the order of the items.

@@ -194,7 +194,7 @@ class ChildShutdown:
                 cells += (child for child, _ in cell.as_supervisor.children)
             elif cell.exit is None:
                 log_timeout(cell)
-                unprocessed = cell.backlog() + (cell.current is not None)
+                unprocessed = cell.backlog() + sum(1 for _ in cell.handling())
                 if self._mode == "drain" and unprocessed:
                     drain_failed(cell, unprocessed)
 

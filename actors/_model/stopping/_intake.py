@@ -20,7 +20,7 @@ Rejected:
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from math import inf
 from typing import Final, cast, final
 
@@ -28,9 +28,10 @@ import attrs
 import trio
 from trio.lowlevel import Task
 
-from actors._model.core._current import CANCELLABLE_TASK, SERVICE_OWNER
+from actors._model.core._current import CANCELLABLE_TASK, SERVICE_OWNER, call_of, handled_item
 from actors._model.core._deadlock import must_await
 from actors._model.mailbox._envelopes import MessageEnvelope, needs_processing, timer_of
+lazy from actors._model.core._calls._stream_ask import StreamAsk
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
 lazy from lifecycle import TaskHandle
@@ -136,11 +137,36 @@ class Intake:
         cell.mailbox.gate()
         if cell.deferred is not None and cell.reads_own_inbox:
             cell.mailbox.wake()  # A proxy tells its process.
+        if cell.calls is not None:
+            if cell.calls.running:
+                cell.mailbox.wake()  # A batch stops lingering.
+            for stream in cell.calls.open_streams():
+                self.limit_stream(stream)
         if has_work(cell):
             self.active[cell] = None
-            items = [*cell.unread(), *([cell.current] if cell.current else ())]
+            items = [*cell.unread(), *cell.handling()]
             if any(item[1] is not cell and needs_processing(item) for item in items):
                 self._traffic_of(cell).used_until_handled = cell.handled + len(items)
+
+    def limit_stream(self, stream: StreamAsk) -> None:
+        """End a stream that may be endless, if its reader would otherwise be cancelled only after the actors."""
+        source, main = stream.source, self._system.main_task_
+
+        def cancel_if_unused() -> None:
+            assert source is not None
+            if stream.is_open and self.is_used(cast("Cell", source.group.owner)):
+                self._system.timers.call_after(self.times.grace, cancel_if_unused)
+            elif stream.is_open:
+                _cancel(source)
+
+        if stream.sender is None and main is not None and stream.reader.is_within(main):
+            stream.abandon(stream.cell.stopped_error("interrupted"))
+        elif source is not None and source.group.owner is stream.sender:
+            # A nested system gets its deadline in the next round.
+            self._system.timers.call_after(0, lambda: self._when_impatient(cancel_if_unused))
+
+    def _when_impatient(self, call: Callable[[], None]) -> None:
+        self._system.timers.add(self._began + self.times.patience, call)
 
     def begin_stopping_actors(self) -> None:
         """Begin the second phase, in which a source could reach an actor that has stopped."""
@@ -199,12 +225,12 @@ class Intake:
             traffic.asked_at = now
         if actor is None or actor.system is not self._system or actor.exit is not None:
             traffic.chains.pop((id(message), sender), None)
-            traffic.used_until_handled = cell.handled + cell.mailbox.depth + 1 + (cell.current is not None)
+            traffic.used_until_handled = cell.handled + _unfinished(cell) + 1
             self.note_activity(cell)
             return True
 
         before = self._chain_of(actor, now)
-        chain = before.extended(actor, cast("Hashable", (cell, type(message))), now, actor.age)
+        chain = before.extended(actor, cast("Hashable", (cell, type(message))), now, _handler_age(actor, now))
         if ask is None and chain.repeats > before.repeats and chain.is_endless(now, self.times.patience):
             note_loop_ended(cell, item, is_excused=self.excuses_loops)
             return False
@@ -216,7 +242,7 @@ class Intake:
             self.last_message = now
         if cell not in chain.senders and not (is_input and now >= self.times.sources_end):
             traffic.uses += 1
-            traffic.used_until_handled = cell.handled + cell.mailbox.depth + 1 + (cell.current is not None)
+            traffic.used_until_handled = cell.handled + _unfinished(cell) + 1
             self.note_activity(cell)
         elif actor is not cell or not is_input or self.is_patient() or self.is_used(cell):
             # Otherwise many actors that their own tasks feed might never all be idle at once.
@@ -240,12 +266,12 @@ class Intake:
 
     def _chain_of(self, sender: Cell, now: float) -> Chain[Source]:
         """Return the history of the message that the running code of `sender` is handling, or else a new one."""
-        origin, item = origin_of(sender, self._system), sender.current
+        origin, item = origin_of(sender, self._system), handled_item(sender)
         if origin != "handler" or item is None:
             is_task = origin == "task" and SERVICE_OWNER.get() is not sender
             takes_more_jobs = sender.ending is None and takes_jobs(sender)
             return Chain(now, Source(sender) if is_task or takes_more_jobs else None)
-        began = max(self._began, now - sender.age)
+        began = max(self._began, now - _handler_age(sender, now))
         if (tick := timer_of(item)) is not None:
             return Chain(began, Source(sender, tick.periodic))
         traffic = self._traffic.get(sender)
@@ -255,7 +281,7 @@ class Intake:
     @staticmethod
     def _remember(cell: Cell, traffic: _Traffic, item: MessageEnvelope, chain: Chain[Source]) -> None:
         if len(traffic.chains) >= traffic.max_chains:  # Forget the handled messages, in amortized constant time.
-            items = [*cell.undelivered(), *([cell.current] if cell.current else ())]
+            items = [*cell.undelivered(), *cell.handling()]
             keys = ((id(message), sender) for message, sender, _ in items)
             traffic.chains = {key: traffic.chains[key] for key in keys if key in traffic.chains}
             traffic.max_chains = MIN_CHAINS_KEPT + 2 * len(items)
@@ -318,7 +344,7 @@ class Intake:
         if (traffic := self._traffic.get(cell)) is None or self._is_stopping_actors:
             return False
         now, times = self._system.clock_(), self.times
-        if cell.handled < traffic.used_until_handled and (cell.current is not None or cell.mailbox.depth):
+        if cell.handled < traffic.used_until_handled and (cell.is_handling or cell.mailbox.queued):
             traffic.used_at = now
         return now < traffic.used_at + times.grace or (traffic.uses > 0 and now < times.sources_end)
 
@@ -344,6 +370,16 @@ class Intake:
     def _own_task(sender: Cell) -> TaskHandle[object] | None:
         task = CANCELLABLE_TASK.get()
         return task if task is not None and task.group.owner is sender else None
+
+
+def _unfinished(cell: Cell) -> int:
+    """Return the number of the actor's queued and running messages."""
+    return cell.mailbox.queued + (cell.current is not None) + (0 if cell.calls is None else cell.calls.in_flight)
+
+
+def _handler_age(cell: Cell, now: float) -> float:
+    """Return the seconds for which the running handler or call of `cell` has run."""
+    return cell.age if (call := call_of(cell)) is None else now - call.began
 
 
 def _cancel(task: TaskHandle[object]) -> None:

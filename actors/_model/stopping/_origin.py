@@ -4,6 +4,7 @@ from typing import Literal
 
 from trio.lowlevel import Task, current_task, in_trio_task
 
+from actors._model.core._current import call_of
 from actors._model.core._deadlock import must_await
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
@@ -29,7 +30,7 @@ def origin_of(sender: Cell | None, system: SystemCore, task: Task | None = None)
     # A synchronous handler may run inline in another task. Jobs run in tasks of their own, or in another process,
     # so while an actor has any running job, each of its tasks counts as a handler.
     is_in_handler = item is not None and (is_own_task or type(item[0]) in sender.sync_handlers)
-    if running_jobs(sender) or is_in_handler:
+    if running_jobs(sender) or is_in_handler or (task is not None and _is_in_call(sender, task)):
         return "handler"
 
     is_outside_message_loop = sender.state != "running" or sender.instance == "inbox_ended"
@@ -38,4 +39,14 @@ def origin_of(sender: Cell | None, system: SystemCore, task: Task | None = None)
 
 def running_jobs(cell: Cell) -> int:
     """Return the number of a worker's running jobs, a schedule's runs or a proxy's forwarded messages."""
-    return cell.in_flight + (0 if cell.target is None else cell.target.active_runs_() or 0)
+    jobs = cell.in_flight - (0 if cell.calls is None else cell.calls.in_flight)
+    return jobs + (0 if cell.target is None else cell.target.active_runs_() or 0)
+
+
+def runs_for_message(cell: Cell, task: Task) -> bool:
+    """Return whether the actor's loop or one of its calls waits for the running `task`."""
+    return must_await(cell, task) or _is_in_call(cell, task)
+
+
+def _is_in_call(cell: Cell, task: Task) -> bool:
+    return (call := call_of(cell)) is not None and call.encloses(task)

@@ -58,7 +58,7 @@ class ProgressMonitor:
 
     def handler_starts(self, now: float) -> list[float]:
         """Return when each running handler or job of these actors began."""
-        busy = [cell for cell in self._actors or () if cell.current is not None or cell.activities]
+        busy = [cell for cell in self._actors or () if cell.is_handling or cell.activities]
         return [now - cell.age for cell in busy if not cell.body.interrupt_on_stop]
 
 
@@ -74,7 +74,7 @@ def _unfinished(cell: Cell) -> int:
     """Return what is left of the current phase: children and tasks while it stops, and messages before that."""
     if cell.state == "stopping":
         return 0 if cell.child_group is None else cell.child_group.task_count
-    queued = cell.mailbox.depth + (0 if cell.deferred is None else len(cell.deferred.stashed))
+    queued = cell.mailbox.queued + (0 if cell.deferred is None else len(cell.deferred.stashed))
     is_handling = cell.current is not None and needs_processing(cell.current)
     return (queued if queued > MAX_SCANNED else cell.backlog()) + is_handling + cell.in_flight
 

@@ -144,7 +144,7 @@ class Providers:
             self.after_service(cell, call)
         times, now = self._system.shutdown_.intake.times, self._system.now()
         for cell in busy if now >= times.began + times.grace else ():
-            is_progressing = cell.current is not None and cell.age < times.grace
+            is_progressing = cell.is_handling and cell.age < times.grace
             if cell in self._needed and cell not in self._serving and has_work(cell) and not is_progressing:
                 self._stuck.add(cell)
                 cell.mailbox.wake()

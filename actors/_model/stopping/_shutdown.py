@@ -30,7 +30,7 @@ from ._intake import Intake
 from ._order import StopOrder
 from ._plan import CellStep, Plan
 from ._progress import limit_start
-from ._work import has_work, is_blocked, is_internal, own_timeout, runs_turns, takes_jobs
+from ._work import has_calls, has_work, is_blocked, is_internal, own_timeout, runs_turns, takes_jobs
 
 POLL_INTERVAL: Final = 0.05
 """Seconds between checks of an actor whose work can end without a call of `note_change`."""
@@ -165,7 +165,7 @@ class Shutdown:
         return {
             cell
             for cell in self._overdue & handled.keys()
-            if cell.current is not None and times.will_finish(began, now, cell.handled - handled[cell], cell.backlog())
+            if cell.is_handling and times.will_finish(began, now, cell.handled - handled[cell], cell.backlog())
         }
 
     def _stop_unreachable_trees(self) -> None:
@@ -230,7 +230,9 @@ class Shutdown:
     def _only_ticks_for_dependents(self, cell: Cell) -> bool:
         """Return whether a needed actor is busy only with a timer, which may run until its dependents have stopped."""
         is_ticking = cell.current is not None and timer_of(cell.current) is not None
-        return is_ticking and self.intake.providers.runs_for_dependents(cell) and not cell.backlog()
+        return (
+            is_ticking and self.intake.providers.runs_for_dependents(cell) and not (has_calls(cell) or cell.backlog())
+        )
 
     async def _wait_for_change(self, cell: Cell | None, until: float) -> None:
         """Wait for `cell` or a running step, at most until `until`. This may return early."""
@@ -261,7 +263,7 @@ class Shutdown:
         cell, seconds = self._watched, self.intake.times.stall_timeout
         if not self._is_running or self._plan is not None:
             return
-        if cell is None or is_internal(cell) or (cell.current is not None and cell.age < seconds):
+        if cell is None or is_internal(cell) or (cell.is_handling and cell.age < seconds):
             self._system.timers.call_after(seconds / 4, self._warn_about_delay)
             return
         above = set(cell.lineage())

@@ -54,7 +54,7 @@ def warn_if_slow(cell: Cell, operation: str) -> SlowStopWarning | None:
     if cell.runner == "none" or cell.exit is not None or _is_internal_stop.get():
         return None
     has_only_handlers = cell.target is not None and not cell.target.hooks_ and cell.behaviors is None
-    has_nothing_to_clean_up = cell.children is None and cell.resources is None
+    has_nothing_to_clean_up = cell.children is None and cell.resources is None and cell.calls is None
     if has_only_handlers and has_nothing_to_clean_up and cell.mailbox.waiter is not None:
         return None  # It is idle, and a timer would add to the cost of every such stop.
     return SlowStopWarning(cell, operation)
@@ -71,8 +71,10 @@ def _delay_of(cell: Cell) -> str | None:
         return f"the stopping hook or a context manager of {cell.path}"
     if cell.state == "stopping":
         return f"a background task of {cell.path}. {remedy}" if cell.has_tasks else None
-    if cell.current is not None or cell.activities:
-        what = "a job" if cell.current is None else f"the {type(cell.current[0]).__qualname__} handler"
+    if cell.is_handling or cell.activities:
+        work = cell.shown_work
+        handler = type(cell.current[0]).__qualname__ if cell.current is not None else work and work.label()
+        what = f"the {handler} handler" if cell.is_handling else "a job"
         text = f"{what} of {cell.path}, which has run for {cell.age:.0f} s. {remedy}"
         return text if cell.age >= DEFAULT_TIMEOUT else None
     if cell.state != "running" or not cell.reads_own_inbox:

@@ -60,13 +60,18 @@ def has_work(cell: Cell) -> bool:
     box = cell.mailbox
     if cell.state != "running" or cell.ending is not None or box.waiter is None or box.data or box.control:
         return True
-    if running_jobs(cell) or (is_parent and has_finite_tasks(cell)):
+    if running_jobs(cell) or has_calls(cell) or (is_parent and has_finite_tasks(cell)):
         return True
     if cell.deferred is None:
         return False
     if cell.backlog():  # The timer of another actor may yet bring the message for which the stash waits.
         return _can_wake_itself(cell) or cell.system.shutdown_.intake.is_patient()
     return cell.deferred.owes_reply and _may_reply(cell)
+
+
+def has_calls(cell: Cell) -> bool:
+    """Return whether a call of a streaming, concurrent or batched method runs, or is about to."""
+    return cell.calls is not None and cell.calls.is_busy
 
 
 def has_finite_tasks(cell: Cell) -> bool:
@@ -98,7 +103,9 @@ def not_working() -> Generator[None]:
 
 
 def has_postponed_work(cell: Cell) -> bool:
-    """Return whether the actor has a stash, or owes a reply that is not a long poll."""
+    """Return whether the actor has a stash or concurrent calls, or owes a reply that is not a long poll."""
+    if (methods := cell.mailbox.methods) is not None and methods.is_running:
+        return True
     deferred = cell.deferred
     if deferred is None:
         return False
@@ -124,6 +131,8 @@ def _may_reply(cell: Cell) -> bool:
     """Return whether a deferred reply, or the end of the actor, may still come without a further message."""
     if cell.runner == "none" or cell.exit is not None:
         return cell.exit is None  # It is in another process.
+    if cell.mailbox.methods is not None and cell.mailbox.methods.is_running:
+        return True
     intake = cell.system.shutdown_.intake
     is_awaited = intake.is_patient(cell) or intake.providers.is_needed(cell) or has_finite_tasks(cell)
     return is_awaited and _can_wake_itself(cell)

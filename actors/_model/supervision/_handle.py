@@ -99,7 +99,7 @@ class Supervision:
     def _is_starting_up(self) -> bool:
         """Return whether no child, and no actor that has terminated, has had a message."""
         cells = self._cell.subtree()[1:]
-        has_had_message = any(cell.handled or cell.current or cell.backlog() for cell in cells)
+        has_had_message = any(cell.handled or cell.is_handling or cell.backlog() for cell in cells)
         return not (has_had_message or self._cell.system.handled_by_ended_)
 
     def start_soon_[M](self, child: Child[M], /) -> Cell:

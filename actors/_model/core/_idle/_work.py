@@ -15,9 +15,8 @@ import trio
 from actors._model.core._body import is_proxy
 from actors._model.core._cell import Cell
 from actors._model.core._current import SERVICE_OWNER
-from actors._model.core._deadlock import must_await
 from actors._model.mailbox._envelopes import needs_processing
-from actors._model.stopping._origin import running_jobs
+from actors._model.stopping._origin import running_jobs, runs_for_message
 from actors._model.stopping._work import is_internal
 from lifecycle import TaskHandle
 from lifecycle._util._text import counted
@@ -52,6 +51,8 @@ def _has_endless_loops(cell: Cell) -> bool:
 
 
 def _has_messages(cell: Cell) -> bool:
+    if cell.calls is not None and cell.calls.has_finite_work:
+        return True
     return not cell.body.interrupt_on_stop and bool(cell.mailbox.depth or cell.current or running_jobs(cell))
 
 
@@ -75,7 +76,7 @@ def is_caller_work(cell: Cell) -> bool:
     """Return whether the running task, which belongs to `cell`, keeps that actor busy."""
     if cell.exit is not None:
         return False
-    return SERVICE_OWNER.get() is cell or running_jobs(cell) > 0 or must_await(cell, trio.lowlevel.current_task())
+    return SERVICE_OWNER.get() is cell or running_jobs(cell) > 0 or runs_for_message(cell, trio.lowlevel.current_task())
 
 
 # -- descriptions
@@ -103,7 +104,7 @@ def _activity_of_actor(cell: Cell) -> str:
     if cell.state != "running":
         crash = None if cell.recovery is None or cell.state == "stopping" else cell.recovery.crash
         return f"is {cell.state}" + ("" if crash is None else f" after {crash.problem}")
-    if cell.current is not None:
+    if cell.is_handling:
         return f"is {cell.describe()}"
     if jobs := running_jobs(cell):
         return f"runs {counted(jobs, 'job')}"
@@ -115,9 +116,10 @@ def _activity_of_actor(cell: Cell) -> str:
         return "is not reading its inbox"
     if cell.signal == "blocked":
         return "waits for an abandoned blocking call"
-    return f"has {counted(cell.mailbox.depth, 'queued message')}" if cell.mailbox.depth else ""
+    return f"has {counted(cell.mailbox.queued, 'queued message')}" if cell.mailbox.queued else ""
 
 
 def _location(runner: Runner) -> str:
-    found = None if runner.task is None else application_frame(runner.task.iter_await_frames())
+    task = getattr(runner.shown_work, "task", runner.task) if isinstance(runner, Cell) and runner.calls else runner.task
+    found = None if task is None else application_frame(task.iter_await_frames())
     return "" if found is None else f", at {found[0].f_code.co_filename}:{found[1]}"

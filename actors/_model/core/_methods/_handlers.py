@@ -4,12 +4,14 @@ import inspect
 from abc import ABCMeta
 from collections.abc import Callable, Sequence
 from functools import partial, update_wrapper
+from operator import attrgetter
 from types import FunctionType
 from typing import Any, Final, ForwardRef, NoReturn, cast, get_args, get_origin
 
 import attrs
 import trio
 
+from actors._model.core._execution import execution_of
 from actors._model.core._raises import ErrorClasses, declare
 from lifecycle._util._annotation_reader import read_signature
 from lifecycle._util._annotations import alternatives
@@ -17,6 +19,7 @@ from lifecycle._util._callables import layers
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, is_optional
+from ._options import is_generator
 
 _PLAIN_DEFAULTS: Final = (int, float, str, bytes)
 """Equal values of these types are interchangeable, unlike `(1,)` and `(True,)`, or two mutable lists."""
@@ -55,7 +58,9 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             setattr(cls, one.name, one.overridden_by(fn))
         # A mixin does not know the method that it will override, so each of the two has a message of its own.
         overrides = [each for each in defined if each.name == one.name]
-        handler = _handler_of(fn, original.fields)
+        _check_kind(cls, found, fn, original)
+        is_batched = execution_of(one.message).batch_size > 0
+        handler = _batch_handler_of(fn, original.fields[0].name) if is_batched else _handler_of(fn, original.fields)
         handlers.append(
             MethodHandler(
                 name=one.name,
@@ -113,6 +118,17 @@ def _handler_of(fn: Any, fields: Sequence[inspect.Parameter]) -> Callable[[Any, 
     handler = _omitting_defaults(fn, fields) if decorator_sees_options else _passing_fields(fn, fields)
     trio.lowlevel.disable_ki_protection(handler)
     return update_wrapper(handler, fn, assigned=("__module__", "__name__", "__qualname__"), updated=())
+
+
+def _batch_handler_of(fn: Any, field: str) -> Callable[[Any, Any], Any]:
+    """Return a handler that takes a list of messages, and calls `fn` with their items."""
+    item_of = attrgetter(field)
+
+    @trio.lowlevel.disable_ki_protection
+    def handler(actor: object, messages: list[object]) -> object:
+        return _call_bound(fn, actor, [*map(item_of, messages)])
+
+    return handler
 
 
 def _passing_fields(fn: Any, fields: Sequence[inspect.Parameter]) -> Callable[[Any, Any], Any]:
@@ -186,12 +202,25 @@ def _check_name(cls: type[object], one: Method[Any, Any]) -> None:
 
 
 def _check_options(one: Method[Any, Any], original: Method[Any, Any]) -> None:
-    for option, value in one.options.items():
-        if original.options.get(option) != value:
+    for option, value in (one.options | one.execution_options).items():
+        if (original.options | original.execution_options).get(option) != value:
             raise TypeError(
                 f"{one.title} shares the message of {original.title}, so it cannot set {option}={value!r}. Set that on"
                 f" {original.title}, or give this method another name."
             )
+
+
+def _check_kind(cls: type[object], found: object, fn: Any, original: Method[Any, Any]) -> None:
+    """Refuse an override that would get a list instead of one item or the reverse, or whose items nobody would read."""
+    title, execution = f"{cls.__qualname__}.{original.name}", execution_of(original.message)
+    if callable(fn) and not execution.streams and is_generator(fn):
+        raise TypeError(
+            f"{title} is a generator, but overrides {original.title}, which is not. Give that method a `yield`, or this"
+            " one another name."
+        )
+    message: type[object] = found.message if type(found) is Method else original.message
+    if bool(execution_of(message).batch_size) != bool(execution.batch_size):
+        raise TypeError(f"{title} overrides {original.title}, so both or neither must be @batched.")
 
 
 def _check_override(cls: type[object], fn: Any, original: Method[Any, Any]) -> None:

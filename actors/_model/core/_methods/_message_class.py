@@ -21,16 +21,18 @@ from typing import (
 
 import attrs
 
+from actors._model.core._execution import execution_of
 from actors._model.core._message import Request
 from actors._model.core._reply import DeferredReply
 from lifecycle._util._annotation_reader import Annotation, annotate_class, evaluate
-from lifecycle._util._annotations import DEFINED_IN, base_arguments, runtime_class, union_members
+from lifecycle._util._annotations import DEFINED_IN, alternatives, base_arguments, runtime_class, union_members
 
+from ._options import item_type
 lazy from ._decorator import methods_of
 
 A_contra = TypeVar("A_contra", contravariant=True)
 
-_RESERVED_FIELDS: Final = ("self", "stored_name", "removed_fields")
+_RESERVED_FIELDS: Final = ("self", "execution_", "stored_name", "removed_fields")
 """The message's constructor or the entity store would mistake a field with one of these names for its own."""
 
 _DESCRIPTION: Final = ("__module__", "__qualname__", "__doc__", "__annotations__")
@@ -85,9 +87,39 @@ class Call(Generic[A_contra]):
 
     @staticmethod
     def __tenure_reply__(message_type: object) -> object:
-        """Return the type of the reply, for serialization. Raises whatever evaluating the return annotation raises."""
-        ((returned,),) = base_arguments(message_type, Request, evaluate)
-        return _delivered(returned)
+        """Return the type of the reply or of a stream's items. Raises whatever evaluating the annotation raises."""
+        execution = execution_of(runtime_class(message_type) or object)
+        if execution.streams:
+            return item_type(_returned(message_type))
+        if execution.batch_size:
+            values = [one for one in _batch_results(message_type) if not _is_error(one)]
+            return Union[tuple(values or [None])]  # noqa: UP007
+        return _returned(message_type)
+
+
+def result_errors(message_type: object) -> list[type[Exception]]:
+    """Return the exception classes in the results of a batched method. Raises what evaluating its annotation raises."""
+    return [one for one in _batch_results(message_type) if _is_error(one)]
+
+
+def _returned(message_type: object) -> object:
+    ((returned,),) = base_arguments(message_type, Request, evaluate)
+    return _delivered(returned)
+
+
+def _batch_results(message_type: object) -> list[Any]:
+    """Return the members of the union that one result of a batched method has."""
+    found: list[Any] = []
+    for returned in union_members(_returned(message_type)):
+        result = returned if returned in (None, type(None)) else item_type(returned)
+        for one in alternatives(result):  # As it is written, because its metadata may matter to the serializer.
+            members = union_members(one)
+            found += members if any(map(_is_error, members)) else [one]
+    return found
+
+
+def _is_error(kind: object) -> bool:
+    return issubclass(runtime_class(kind) or object, Exception)
 
 
 def is_call(message_type: object) -> bool:

@@ -38,6 +38,12 @@ def discard_current(cell: Cell, cause: Exception | None = None) -> None:
         cell.discard(item, "killed", is_started=True)
 
 
+async def end_calls(cell: Cell) -> None:
+    """Cancel the concurrent calls of an incarnation that is over, and wait for them, even under cancellation."""
+    if cell.calls is not None and cell.calls.slots is not None:
+        await cell.calls.slots.close()
+
+
 async def end_children(cell: Cell, child_group: TaskGroup, mode: StopMode) -> None:
     """Stop the children and wait for them, even under cancellation: a parent never terminates first."""
     skips_yields = cell.system.slice.skips_yields
@@ -115,6 +121,7 @@ async def call_hook(cell: Cell, instance: Actor[Any], name: str, argument: objec
 async def exit_failed_resources(cell: Cell) -> None:
     """Unwind the instance as far as a context manager that has cancelled its block, to learn its exception."""
     if cell.resources is not None and cell.resources.has_failed:
+        await end_calls(cell)
         await kill_old_children(cell, FINISHED)
         await cell.resources.exit_failed()
 

@@ -56,7 +56,7 @@ async def run_incarnation(cell: Cell, fresh: bool) -> Exit:
 
             # The scope was cancelled, or the body never ran. Find out why.
             raise_inline_error(cell)
-            if cell.failures:  # A child, a background task or a context manager has failed.
+            if cell.failures:  # A child, a call, a background task or a context manager has failed.
                 await exit_failed_resources(cell)
                 return fail_incarnation(cell)
             if cell.ending == "kill" or cell.signal != "abandoned":
@@ -119,8 +119,10 @@ def _prepare_body(cell: Cell, fresh: bool) -> bool:
 
 
 def _reset_signal(cell: Cell) -> None:
-    """Prepare to enter the message loop. Only a request to leave and a running lane call carry over."""
-    if cell.supervision == "halting" or cell.failures:
+    """Prepare to enter the message loop. Only a request to leave, and a wait for a call or lane call, carry over."""
+    if cell.calls is not None and cell.calls.slots is not None and not cell.failures:
+        cell.signal = "blocked"
+    elif cell.supervision == "halting" or cell.failures:
         cell.signal = "leave"
     elif cell.system.abandoned_calls_ and blocks_messages(cell):
         cell.signal = "blocked"

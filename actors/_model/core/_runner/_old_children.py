@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 import lifecycle
-from actors._model.core._deadlock import waiting_for_cleanup
+from actors._model.core._deadlock import actors_blocked_by, waiting_for_cleanup
 from actors._model.core._namespace import children_of
 from actors._model.core._recovery import work_interrupted
 from actors._model.mailbox._envelopes import MessageEnvelope, is_loss
@@ -64,7 +64,7 @@ def _below(cell: Cell) -> list[Cell]:
 
 def _told_messages(cell: Cell) -> Iterator[MessageEnvelope]:
     if cell.ending != "kill":
-        for items in ((cell.current,) if cell.current else (), cell.unread()):
+        for items in (cell.handling(), cell.unread()):
             yield from (item for item in items if item[2] is None and is_loss(item))
 
 
@@ -94,7 +94,7 @@ async def _wait_while_progress(cell: Cell, group: TaskGroup, has_work: Callable[
     timeout, delay = policy_of(cell, now).stall_timeout, FIRST_POLL
     monitor, handled = ProgressMonitor(_below(cell), now), dict["Cell", int]()
     while _may_wait(cell, group):
-        askers = [asker for asker in (cell.blocking_asks or {}).values() if cell in asker.lineage()]
+        askers = [asker for asker in actors_blocked_by(cell) if cell in asker.lineage()]
         _kill(cell, askers, "waits for a reply from it")
         if not has_work():
             break

@@ -10,7 +10,7 @@ lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._cell_state import SupervisorDecision
 lazy from actors._model.core._message import Exit
 
-from ._cleanup import EXITS, exit_failed_resources
+from ._cleanup import EXITS, end_calls, exit_failed_resources
 from ._incarnation import run_incarnation
 from ._restart import decide_after_stop_request, wait_for_supervisor
 from ._termination import finish, publish_exit
@@ -59,6 +59,9 @@ async def run(cell: Cell) -> None:
 @disable_ki_protection
 async def _decide_what_follows(cell: Cell, exit_: Exit) -> Exit | SupervisorDecision:
     """Return "restart" or "resume" if another incarnation follows the one that has ended, or else the actor's exit."""
+    if cell.calls is not None:
+        await end_calls(cell)
+        exit_ = exit_with_failures(cell, exit_)
     if cell.resources is not None and cell.resources.has_failed:
         await exit_failed_resources(cell)
         exit_ = exit_with_failures(cell, exit_)

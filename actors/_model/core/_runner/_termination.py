@@ -29,12 +29,14 @@ lazy from actors._model.core._cell_state import Shortfall
 lazy from actors._model.core._message import Exit
 lazy from lifecycle import Outcome, StopMode, TaskGroup
 
-from ._cleanup import EXITS, call_hook, discard_current, end_children, exit_resources
+from ._cleanup import EXITS, call_hook, discard_current, end_calls, end_children, exit_resources
 from ._old_children import finish_told_messages, must_wait_for_children
 
 
 async def finish(cell: Cell, exit_: Exit) -> Exit:
     """Clean up the actor, and return its final exit. Runs even if the task is being cancelled."""
+    if cell.calls is not None:
+        await end_calls(cell)
     exit_ = stop_taking_messages(cell, exit_)
     has_ended_cleanly = exit_.kind not in ("failed", "killed")
     # A kill that comes while the children stop cuts their work short, although the actor's own exit was clean.

@@ -7,7 +7,7 @@ SYSTEM = """
     cleanup crashes dead_letters deadline drain dump enter find interrupted_errors kill late_replies name node_id now
     opened_at per_key pool random report service spawn stop stopping supervise unseen_failures wait_idle wait_stopped
 """
-REF = "alive ask depth drain generation kill name path send stop tell wait_stopped"
+REF = "alive ask depth drain generation kill name path send stop stream tell wait_stopped"
 
 
 def shown(value: object) -> list[str]:

@@ -1,0 +1,130 @@
+"""Run the generator of a streaming method, and pass its items to the ask.
+
+Design: The producer *marks* an item, and waits until the consumer acknowledges the mark, which that does when it asks
+for the item after it. Without `ahead=`, each item is marked. With it, only the item that completes half a window is,
+and the producer waits while two marks are open. A proxy or a link only passes marks on, so it needs no buffer or count.
+"""
+
+from collections.abc import AsyncGenerator, AsyncIterable, Callable
+from math import inf
+from types import AsyncGeneratorType
+from typing import Any, Final, final
+
+import trio
+from trio.lowlevel import Abort, checkpoint, enable_ki_protection
+
+from actors._model.core._execution import not_streamed
+from actors._model.core._open_scopes import uncancelled_task
+from actors._model.core._waits import prepare_wait, wait_again
+from lifecycle._util._callables import resolved
+from lifecycle._util._exceptions import split_cancelled
+
+lazy from ._call import RunningCall
+
+HALF_WINDOW_BYTES: Final = 256 * 1024
+"""The size of the serialized items from which one is marked, however few they are."""
+
+END = sentinel("END")
+"""The reply that ends a stream. Any other comes from an actor that does not stream, such as one of an older release."""
+
+
+@final
+class Window:
+    """The items by which a generator is ahead of its consumer. See `Flow`."""
+
+    __slots__ = ("_count", "_half", "_size", "call", "is_waiting", "max_open", "open_marks")
+
+    def __init__(self, call: RunningCall) -> None:
+        ahead = call.execution.ahead
+        self.call: Final = call
+        self._half = (ahead + 1) // 2
+        self._count = self._size = 0
+        self.open_marks = 0
+        self.max_open: Final = int(ahead > 0)
+        self.is_waiting = False
+        """Whether the task of the call waits for an acknowledgment."""
+
+    def count(self, size: int, /) -> bool:
+        self._size += size
+        self._count += 1
+        if self._count < self._half and self._size < HALF_WINDOW_BYTES:
+            return False
+        self._count = self._size = 0
+        self.open_marks += 1
+        return True
+
+    def acknowledge(self) -> None:
+        self.open_marks = max(0, self.open_marks - 1)  # A peer may acknowledge too much.
+        self.wake()
+
+    def wake(self) -> None:
+        """Let the producer check again whether it must wait."""
+        if self.is_waiting:
+            self.is_waiting = False
+            self.call.cell.system.slice.dispatcher.wake(self.call.task)
+
+    def abort_wait(self, _: object) -> Abort:
+        self.is_waiting = False
+        return Abort.SUCCEEDED
+
+
+@enable_ki_protection
+async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: object) -> object:
+    """Emit the items of the generator that `handler` returns, and return `END`."""
+    message, _, ask = call.items[0]
+    if ask is None or not ask.takes_items:
+        raise not_streamed(type(message))
+    items = await resolved(handler(actor, message))
+    if type(items) is not AsyncGeneratorType:
+        items = _as_generator(call, items)
+    window = call.window = Window(call)
+    task, slice_, wait = call.task, call.cell.system.slice, prepare_wait(window.abort_wait)
+    step, is_first = anext(items), True
+    while True:
+        task.custom_sleep_data = window  # Trio clears it if the generator waits.
+        try:
+            value = await step
+        except StopAsyncIteration:
+            return END
+        except BaseException as raised:
+            # The scope of a cancellation can be in a generator that is suspended, and so never catches it.
+            if split_cancelled(raised)[0] is not None and trio.current_effective_deadline() != -inf:
+                raise RuntimeError(
+                    f"{call.label()} iterates over a generator that yields inside a timeout or a nursery. Decorate"
+                    " that generator with trio.as_safe_channel."
+                ) from raised
+            raise
+        try:
+            has_waited = task.custom_sleep_data is None
+            if not ask.abandoned:
+                ask.emit(value, window)
+            del value
+            while window.open_marks > window.max_open and not ask.abandoned:
+                window.is_waiting = has_waited = True
+                await wait_again(wait)
+            if not has_waited:
+                slice_.left -= 1
+                if is_first or slice_.left < 0 or slice_.clock() > slice_.end:
+                    # The generator may block next. After one round, the writer of a link may still be behind this task.
+                    if not slice_.dispatcher.skip_round():
+                        await checkpoint()
+                        await checkpoint()
+                    slice_.renew()
+            if uncancelled_task(slice_.runner) is None:  # The code after a `yield` must not run for a lost item.
+                await trio.lowlevel.checkpoint_if_cancelled()
+            is_first = False
+        except GeneratorExit:
+            raise
+        except BaseException as raised:  # noqa: ASYNC103 (the generator raises it)
+            # The generator's own scopes enclose this wait, so its `yield` must raise, as an `await` would.
+            step = items.athrow(raised)
+        else:
+            step = anext(items)
+
+
+async def _as_generator(call: RunningCall, items: object) -> AsyncGenerator[object]:
+    """Adapt what an override or a decorator returns in place of the generator."""
+    if not isinstance(items, AsyncIterable):
+        raise TypeError(f"{call.label()} is a stream, so it must yield its items (got {type(items).__qualname__})")
+    async for item in items:  # pyright: ignore[reportUnknownVariableType]
+        yield item  # noqa: ASYNC119
