@@ -20,6 +20,7 @@ DIFFERS_FOR_CHECKERS = {"actors/django/_api.py", "actors/testing/_probe.py"}
 """They import names that do not exist at run time, or that come from another package then."""
 
 TESTS_OF_OLD_SPELLINGS = {
+    "tests/actors/annotations/test_rules.py",
     "tests/actors/app/test_unkept_results.py",
     "tests/actors/node/_pickled_actors.py",
     "tests/transport/wire/test_type_check.py",
