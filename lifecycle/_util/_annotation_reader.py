@@ -138,10 +138,9 @@ def annotations_of(owner: Any) -> dict[str, Annotation]:
         return annotate.annotations
     if type(annotate) is not FunctionType or (texts := _texts(annotate.__code__)) is None:
         values = get_annotations(owner, format=Format.FORWARDREF)
-        code: Any = getattr(annotate, "__code__", None)
-        is_in_class = code is not None and _CLASS_BODY in code.co_freevars
-        if is_in_class and not (isinstance(owner, type) and _members(owner, values).isdisjoint(code.co_names)):
-            values = _evaluate_all(cast("FunctionType", annotate), _bound_names(annotate))
+        if type(annotate) is FunctionType and _CLASS_BODY in annotate.__code__.co_freevars:
+            is_intact = isinstance(owner, type) and _members(owner, values).isdisjoint(annotate.__code__.co_names)
+            values = values if is_intact else _evaluate_all(annotate, _bound_names(annotate))
         return {name: Annotation.of(value, owner) for name, value in values.items()}
     names = _bound_names(annotate)
     found = {name: Annotation(text, _Deferred(annotate, name, names), owner) for name, text in texts.items()}
@@ -198,13 +197,13 @@ def _with_unevaluated_annotations(fn: Any, follow_wrapped: bool, depth: int = _M
         return MethodType(inner(fn.__func__), fn.__self__)
     if not depth or getattr(fn, "__signature__", None) is not None or hasattr(fn, "__partialmethod__"):
         return fn
-    if follow_wrapped and not isinstance(fn, type) and hasattr(fn, "__wrapped__"):
+    if follow_wrapped and type not in cls.__mro__ and hasattr(fn, "__wrapped__"):
         return inner(fn.__wrapped__)
     if type(fn) is FunctionType:
         copy = FunctionType(fn.__code__, fn.__globals__, None, fn.__defaults__, fn.__closure__, fn.__kwdefaults__)
         copy.__annotations__ = annotations_of(fn)
         return copy
-    if issubclass(cls, partial):
+    if partial in cls.__mro__:
         return partial(inner(fn.func), *fn.args, **fn.keywords)
     entered = [inspect.getattr_static(cls, "__call__", None)]
     if isinstance(fn, type):

@@ -97,7 +97,8 @@ def with_defaults(kind: Any) -> Any:
     """Return `Page[str]` for the bare `class Page[T = str]`, and any other type unchanged."""
     is_bare = isinstance(kind, type) and "__pydantic_generic_metadata__" not in vars(kind)
     defaults = type_arguments(kind) if is_bare else {}
-    return kind[tuple(defaults.values())] if defaults and len(defaults) == len(_parameters(kind)) else kind
+    is_complete = bool(defaults) and len(defaults) == len(_parameters(kind))
+    return typing.cast("Any", kind)[tuple(defaults.values())] if is_complete else kind
 
 
 def _parameters(kind: object) -> tuple[Any, ...]:

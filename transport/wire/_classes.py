@@ -41,7 +41,7 @@ def _is_known_to_msgspec(kind: Kind) -> bool:
     It does not see `attr.ib(type=...)`, ignores the defaults of type parameters, and lets members hide types.
     """
     cls = class_of(kind)
-    bases = [base for one in cls.__mro__ for base in vars(one).get("__orig_bases__", one.__bases__)]
+    bases = [base for one in cls.__mro__ for base in types.get_original_bases(one)]
     if any(map(relies_on_defaults, (kind, *bases))) or not is_read_alike_by_python(cls, sent_fields(kind)):
         return False
     try:

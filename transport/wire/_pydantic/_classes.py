@@ -1,6 +1,5 @@
 """Recognize Pydantic's classes without importing it, and list the classes that an annotation declares."""
 
-import dataclasses
 import sys
 from collections import deque
 from collections.abc import Sequence
@@ -66,8 +65,8 @@ def _field_annotations(cls: Any) -> list[Any]:
         return [*(field.annotation for field in cls.model_fields.values()), extra_kind(cls)]
     if cls is Sequence:  # Pydantic keeps the class of the value.
         return [tuple, deque]
-    has_fields = dataclasses.is_dataclass(cls) or hasattr(cls, "_fields") or hasattr(cls, "__required_keys__")
-    if not (has_fields or attrs.has(cls)):
+    marks = ("__dataclass_fields__", "__attrs_attrs__", "_fields", "__required_keys__")
+    if not any(hasattr(cls, mark) for mark in marks):
         return []
     fields = [one for one in inherited_annotations(cls).values() if "ClassVar" not in one.outer_names()]
     others = [field.type for field in attrs.fields(cls)] if attrs.has(cls) else getattr(cls, "__orig_bases__", ())

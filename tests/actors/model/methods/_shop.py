@@ -1,4 +1,4 @@
-"""Actors that other processes can import. Their annotations are strings, which are evaluated late."""
+"""Actors that other processes can import. Some annotations name later classes, or members of their own."""
 
 import os
 from collections.abc import Awaitable
