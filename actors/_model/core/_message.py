@@ -43,7 +43,7 @@ class Request(Generic[R]):
         assert await ref.ask(Greet("Ada")) == "Hello, Ada!"
     """
 
-    __slots__ = ()
+    __slots__: ClassVar[tuple[str, ...]] = ()
 
     shield: ClassVar[bool] = False
     """Whether a running handler continues when the ask is cancelled."""
