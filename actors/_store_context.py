@@ -22,10 +22,10 @@ from ._model.core._internals import core_of
 from ._model.stopping._infrastructure import wait_for_other_actors
 from ._model.stopping._ranks import StopRank
 from ._model.stopping._slow_stop import internal_stop
-from ._model.supervision._backoff import Backoff
 from ._model.supervision._child import Child
 from ._model.supervision._numbered import supervise_numbered
 from ._model.supervision._policy import one_for_one
+from ._supervision._backoff import Backoff
 from .keepalive import LeaseKeepalive, WatchFollower
 lazy from ._model.core._system import System
 lazy from ._model.core._system_core import SystemCore

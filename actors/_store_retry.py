@@ -8,7 +8,7 @@ import trio
 from leases import LeasesError
 from lifecycle._util._exceptions import mark_handled
 
-from ._model.supervision._backoff import Backoff
+from ._supervision._backoff import Backoff
 lazy from ._store_context import StoreContext
 
 BACKOFF: Final = Backoff(0.02, max=1.0, jitter=0.5)

@@ -12,7 +12,7 @@ import msgspec
 from actors._errors import ActorError, InvalidSetting
 from actors._jobs.table._commit_waits import COMMIT_WAIT, may_wait_for_commit
 from actors._jobs.table._values import Inserted, NewJob
-from actors._model.supervision._backoff import Backoff
+from actors._supervision._backoff import Backoff
 from leases import CoordinationStore, InstantStore, LeasesError, OutcomeUnknown, StoreClosed, StoreUrlInvalid
 from lifecycle._util._error_classes import exported_from
 from lifecycle._util._redact import redact

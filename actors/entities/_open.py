@@ -11,9 +11,9 @@ import trio
 from actors._errors import InvalidSetting, StartFailed
 from actors._model.core._internals import core_of
 from actors._model.stopping._slow_stop import internal_stop
-from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import Child
 from actors._model.supervision._policy import one_for_one
+from actors._supervision._backoff import Backoff
 from leases import StoreError
 from lifecycle import leaves
 from lifecycle._metrics._discovery import observed

@@ -12,7 +12,7 @@ from actors._model.core._body import mailbox_of, takes_inbox
 from actors._model.core._system import System
 from lifecycle._util._callables import call_target, name_of, own_signature
 from lifecycle._util._validation import is_integer
-lazy from actors._model.mailbox._settings import Mailbox
+lazy from actors._mailbox._settings import Mailbox
 
 from ._connection import Connection
 from ._mailbox import check_mailbox

@@ -6,7 +6,7 @@ from functools import partial
 import attrs
 
 from actors._errors import InvalidSetting
-lazy from actors._model.mailbox._settings import Mailbox
+lazy from actors._mailbox._settings import Mailbox
 
 from ._input import ClientInput
 

@@ -3,7 +3,7 @@
 from typing import get_args
 
 from actors import coalesce, drop_stale
-from actors._model.mailbox._settings import NAMED_POLICIES, CoalescePolicy, DropStalePolicy, Policy
+from actors._mailbox._settings import NAMED_POLICIES, CoalescePolicy, DropStalePolicy, Policy
 
 LOSSLESS = ("wait", "reject")
 

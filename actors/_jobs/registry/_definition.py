@@ -20,7 +20,7 @@ import attrs
 
 from actors._errors import DoNotRetry, InvalidSetting
 from actors._jobs._retry import MAX_DELAY
-from actors._model.supervision._backoff import Backoff
+from actors._supervision._backoff import Backoff
 from actors._workers._failures import VALID_PAUSE_ON, PauseOn, is_pause_on
 from lifecycle._util._annotation_reader import Annotation, explain_failure, read_signature
 from lifecycle._util._callables import call_target, wraps_async

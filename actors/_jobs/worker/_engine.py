@@ -16,10 +16,10 @@ from actors._jobs.table._values import QueueDeclaration, WorkerDeclaration
 from actors._model.core._internals import core_of
 from actors._model.stopping._infrastructure import SHUTDOWN_POLL_INTERVAL
 from actors._model.stopping._slow_stop import internal_stop
-from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import Child
 from actors._model.supervision._policy import one_for_one
 from actors._store_retry import CallRetry
+from actors._supervision._backoff import Backoff
 from leases import LeasesError
 from lifecycle._metrics._discovery import observed
 from lifecycle._tasks._deadline import scope_until

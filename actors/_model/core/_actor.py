@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Never, Protocol, Self, TypeGuard, TypeVar, overload
 
-from actors._model.mailbox._settings import Mailbox
+from actors._mailbox._settings import Mailbox
 from lifecycle._util._annotations import base_arguments
 
 from ._handlers import HandlerTable, check_complete, check_decorated, compile_handlers, undecorated_methods

@@ -10,7 +10,7 @@ from types import FunctionType, MethodType
 from typing import Any, final, get_args, get_origin
 
 from actors._errors import NEEDS_INBOX, InvalidSetting, NotABody
-from actors._model.mailbox._settings import Mailbox
+from actors._mailbox._settings import Mailbox
 from lifecycle._util._annotation_reader import annotations_of, evaluate_if_possible
 from lifecycle._util._annotations import runtime_class, union_members
 from lifecycle._util._callables import (

@@ -58,8 +58,8 @@ from actors._model.stopping._losses import causes_of, has_stopped_too_early, is_
 from actors._model.stopping._progress import limit_start
 from lifecycle._tasks._task import TaskRecord
 from lifecycle._util._error_observers import report_caught
+lazy from actors._mailbox._settings import Mailbox
 lazy from actors._model.mailbox._budgeted import BudgetedMessageQueue, TracedBudgetedMessageQueue
-lazy from actors._model.mailbox._settings import Mailbox
 lazy from actors._model.mailbox._traced import TracedMessageQueue
 lazy from actors._model.stopping._needs import Delegates, Needs
 lazy from actors._model.supervision._supervisor import Supervisor

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from trio.lowlevel import Task, enable_ki_protection
 
-from actors._model.mailbox._settings import Mailbox
+from actors._mailbox._settings import Mailbox
 from actors._model.telemetry._tracing import clear_trace_context
 
 from ._body import ClassBody, check_no_handler_is_replaced

@@ -13,7 +13,7 @@ import trio
 
 from actors._errors import InvalidSetting, NoSuchActor, NotABody
 from lifecycle._util._validation import is_integer
-lazy from actors._model.mailbox._settings import Mailbox
+lazy from actors._mailbox._settings import Mailbox
 lazy from actors._model.per_key._handle import KeySettings, PerKey, start_keys
 lazy from actors._model.routing._pool import Pool
 lazy from actors._model.supervision._child import AnyChild, Child, check_arguments

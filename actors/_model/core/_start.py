@@ -20,7 +20,7 @@ from actors._model.stopping._needs import declare_needs
 from actors._model.telemetry._tracing import clear_trace_context
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
-lazy from actors._model.mailbox._settings import Mailbox
+lazy from actors._mailbox._settings import Mailbox
 
 from ._body import body_of, mailbox_of
 from ._cell import Cell

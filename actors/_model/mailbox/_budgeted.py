@@ -14,6 +14,7 @@ from actors._errors import MailboxFull
 from lifecycle import BudgetClosed, BudgetExhausted, BudgetRefusal, Permit
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._rate_limited_log import INTERVAL
+lazy from actors._mailbox._settings import Mailbox, NamedPolicy
 lazy from actors._model.core._cell import Cell
 lazy from lifecycle import Budget
 
@@ -22,7 +23,6 @@ from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
 from ._queue import MessageQueue
 from ._traced import TracingMixin
 lazy from ._blocked_sends import BlockedSend
-lazy from ._settings import Mailbox, NamedPolicy
 
 
 class BudgetedMessageQueue(MessageQueue):

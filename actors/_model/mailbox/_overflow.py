@@ -11,11 +11,11 @@ from typing import final
 import trio
 
 from actors._errors import MessageDropped
+lazy from actors._mailbox._settings import CoalescePolicy, DropStalePolicy
 lazy from actors._model.core._message import DeadReason
 
 from ._envelopes import MessageEnvelope, timer_of, uncharge
 lazy from ._queue import MessageQueue
-lazy from ._settings import CoalescePolicy, DropStalePolicy
 
 
 @final

@@ -43,6 +43,7 @@ import trio
 from trio.lowlevel import Abort, current_task, wait_task_rescheduled
 
 from actors._errors import AskCycle, MailboxFull, WrongThread
+from actors._mailbox._settings import CoalescePolicy, DropStalePolicy, Mailbox, NamedPolicy
 from actors._model.core._deadlock import must_await
 from actors._model.core._execution import execution_of, not_streamed
 from actors._model.core._namespace import children_of
@@ -67,7 +68,6 @@ from ._envelopes import (
 from ._notices import HeldNotices, IndexedQueue
 from ._old_results import is_old_result
 from ._overflow import ArrivalTimes, CoalescingKeys, displace, displace_oldest
-from ._settings import CoalescePolicy, DropStalePolicy, Mailbox, NamedPolicy
 lazy from ._method_queues import MethodQueues
 lazy from ._wakeups import BulkSenders, DelayedWakeups
 

@@ -10,13 +10,13 @@ import attrs
 from actors._errors import InvalidSetting, NotABody
 from actors._model.core._actor import is_actor
 from actors._model.core._body import body_of, mailbox_of
-from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import check_arguments
 from actors._model.supervision._policy import Strategy, one_for_one
+from actors._supervision._backoff import Backoff
 from lifecycle._util._callables import is_async
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_integer, is_number
-lazy from actors._model.mailbox._settings import Mailbox
+lazy from actors._mailbox._settings import Mailbox
 
 _DEFAULT_STRATEGY: Final = one_for_one(5, within=60, backoff=Backoff(0.1, max=5))
 _DEFAULT_POLLER_STRATEGY: Final = attrs.evolve(_DEFAULT_STRATEGY, max_restarts=1_000_000)

@@ -17,11 +17,11 @@ from itertools import chain
 from typing import Any, final
 
 from actors._errors import CATCH_STOPPED, ActorStopped, InvalidRoute, NoMembers
+from actors._mailbox._settings import Mailbox
 from actors._model.core._cell import UNAVAILABLE_LOAD, Cell
 from actors._model.core._links import links_of
 from actors._model.core._ref import Ref
 from actors._model.mailbox._queue import MessageQueue
-from actors._model.mailbox._settings import Mailbox
 from lifecycle._util._callables import is_async, name_of
 from lifecycle._util._text import describe_error
 lazy from actors._model.core._message import Asked, Exit

@@ -12,8 +12,8 @@ from actors._model.core._namespace import check_name
 from lifecycle._util._callables import name_of
 from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
+lazy from actors._mailbox._settings import Mailbox
 lazy from actors._model.core._inbox import Inbox
-lazy from actors._model.mailbox._settings import Mailbox
 
 from ._policy import RestartKind, Strategy, keep_restarting, one_for_all, one_for_one, rest_for_one
 

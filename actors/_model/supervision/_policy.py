@@ -15,10 +15,9 @@ lazy import random
 import attrs
 
 from actors._errors import ChildEnded, InvalidIntensity, InvalidSetting
+from actors._supervision._backoff import Backoff, OutageBackoff
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._validation import is_integer, is_number
-
-from ._backoff import Backoff, OutageBackoff
 
 Directive = Literal["restart", "stop", "escalate", "resume"]
 RestartKind = Literal["permanent", "transient", "temporary"]

@@ -21,7 +21,7 @@ from actors._jobs._current import current_job
 from actors._jobs._retry import Retry
 from actors._jobs.registry._definition import ENTITY_PREFIX, JobDefinition, Registry
 from actors._jobs.registry._hooks import Tracing
-from actors._model.supervision._backoff import Backoff
+from actors._supervision._backoff import Backoff
 from actors.entities._for_app import Response, StoredRequest, error_response, path_of, stored_name_of
 from actors.node import DeliveryUnknown, NotDelivered
 from leases import LeasesError

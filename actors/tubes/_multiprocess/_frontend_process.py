@@ -13,9 +13,9 @@ import trio
 from actors._model.core._actor import Actor
 from actors._model.core._handlers import handles
 from actors._model.core._message import Request
-from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import Child
 from actors._model.supervision._policy import one_for_one
+from actors._supervision._backoff import Backoff
 from actors.tubes._frontend._frontend import Frontend
 from actors.tubes._frontend._server_state import ServerState
 from actors.tubes._limits import connection_limit

@@ -14,9 +14,9 @@ import attrs
 import trio
 
 from actors._model.core._handlers import handles
-from actors._model.supervision._backoff import Backoff
 from actors._model.supervision._child import Child
 from actors._model.supervision._policy import one_for_one
+from actors._supervision._backoff import Backoff
 from actors.node import in_process
 from actors.tubes._datadir._directory import DataDirectory, open_directory
 from actors.tubes._datadir._fence import local_files
