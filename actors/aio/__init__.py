@@ -8,8 +8,9 @@ here also works when the caller is already on Trio, so one application can run o
 lazy from ._admin import AdminApp
 lazy from ._ask import ask
 lazy from ._enter import enter
+lazy from ._iterate import iterate
 lazy from ._system import lifespan, open_system
 lazy from ._to_asyncio import call_asyncio
 lazy from ._to_trio import call
 
-__all__ = ["AdminApp", "ask", "call", "call_asyncio", "enter", "lifespan", "open_system"]
+__all__ = ["AdminApp", "ask", "call", "call_asyncio", "enter", "iterate", "lifespan", "open_system"]

@@ -10,40 +10,60 @@ Rejected: An async generator of results. It would yield inside its nursery.
 
 import inspect
 import reprlib
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
+from collections.abc import AsyncIterable, Awaitable, Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from types import CoroutineType
-from typing import Any, Final, final
+from typing import Any, Final, cast, final
 
 import trio
 
 from actors._model.core._current import current_cell
 from actors._model.core._internals import cell_of
+from actors._model.core._message import Request
 from actors._model.core._open_scopes import uncancelled_task
-from actors._model.mailbox._envelopes import is_abandoned
 from actors._model.stopping._refusals import has_only_refusals
 from lifecycle._util._callables import name_of
 from lifecycle._util._exceptions import leaves, split_cancelled
 from lifecycle._util._text import counted, describe_error, printable, try_format
+lazy from actors._model.core._calls._readers import acquire_reader
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
 
 from ._load_index import observe
+from ._member_slots import slots_of, usable_slots_of
+lazy from ._async_source import AsyncSource
 lazy from ._group import Group
+lazy from ._pool import Pool
 
 MAX_ITEM_TEXT: Final = 200
+FIRST_TASKS: Final = 256
+"""The most tasks that a batch begins with. A method can have thousands of slots, which a few items do not need."""
 
 
 @final
 class Batch[T]:
-    """One pass over `items`, which awaits `function(item)` for each. The calls begin in the order of the items."""
+    """One pass over `items`, which awaits `function(item)` for each. The calls begin in the order of the items.
+
+    `request` is the caller's own function. If that is a message class, it determines the number of calls.
+    """
 
     def __init__(
-        self, system: SystemCore, group: Group[Any], function: Callable[[T], Awaitable[object]], items: Iterable[T]
+        self,
+        system: SystemCore,
+        pool: Pool[Any],
+        function: Callable[[T], object],
+        items: Iterable[T] | AsyncIterable[T],
+        request: object,
     ) -> None:
         self._system = system
-        self._group = group
+        self._pool = pool
+        self._group: Group[Any] = pool.group
+        self._request = request
         self._function = function
+        self._source: AsyncSource[T] | None = None
+        # A Django `QuerySet` is both, and its async iterator needs asyncio.
+        if isinstance(items, AsyncIterable) and not isinstance(items, Iterable):
+            self._source, items = AsyncSource(items, lambda: self._is_interrupted), ()
         # A generator does not read its source again after the end, at which a terminal would wait for more input.
         self._items: Iterator[tuple[int, T]] = (pair for pair in enumerate(items))
         # An actor's batch is part of a message that it has accepted, and a shutdown keeps the pool open for that.
@@ -52,7 +72,8 @@ class Batch[T]:
         self._calls = trio.CancelScope()
         self._error: BaseException | None = None
         self._finished = 0
-        self._tasks = max(1, sum(cell_of(ref).body.ahead for ref in group.members))
+        self._max_tasks = max(1, sum(slots_of(cell_of(ref), request) for ref in pool.members))
+        self._tasks = 0
         self._running = 0
         self._waiting = trio.lowlevel.ParkingLot()
         """The tasks whose slot belongs to a member that is held up, or has been removed."""
@@ -64,10 +85,8 @@ class Batch[T]:
     async def run(self) -> None:
         """Handle all items, or raise the first error."""
         try:
-            with self._delaying_shutdown(), self._calls:
-                async with trio.open_nursery() as nursery:
-                    for _ in range(self._tasks):
-                        nursery.start_soon(self._work, name=f"item of pool {self._group.name}")
+            with self._delaying_shutdown():
+                await (self._run_calls() if self._source is None else self._run_with_source(self._source))
         except BaseException as error:  # noqa: ASYNC103 (raised unless the batch has an error of its own)
             _, interrupt = split_cancelled(error)  # Only Ctrl-C under a plain `trio.run` gets here, in a group.
             if interrupt is not None:
@@ -82,6 +101,48 @@ class Batch[T]:
             raise stopped
         await trio.lowlevel.checkpoint_if_cancelled()
 
+    async def _run_calls(self) -> None:
+        with self._calls:
+            async with trio.open_nursery() as nursery:
+                self._add_tasks(nursery, FIRST_TASKS)
+
+    def _add_tasks(self, nursery: trio.Nursery, most: int) -> None:
+        for _ in range(min(most, self._max_tasks - self._tasks)):
+            self._tasks += 1
+            nursery.start_soon(self._work, nursery, name=f"item of pool {self._group.name}")
+
+    async def _run_with_source(self, source: AsyncSource[T]) -> None:
+        # For deadlock detection, this task reads the source, which may be a stream, and waits for all the calls.
+        reader = acquire_reader(trio.lowlevel.current_task())
+
+        async def feed() -> None:
+            reader.add_agent(trio.lowlevel.current_task())
+            try:
+                await source.feed()
+            except BaseException as raised:  # noqa: ASYNC103 (as in `_work`)
+                if (error := _failure_in(raised)) is None:
+                    raise
+                self._fail(error, "while reading the items")
+
+        async def stop_at_shutdown() -> None:
+            with watching:
+                await self._system.stopping.wait()
+                source.stop()
+
+        watching = trio.CancelScope()
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(feed, name=f"source of pool {self._group.name}")
+                if self._ends_at_shutdown:
+                    nursery.start_soon(stop_at_shutdown)
+                try:
+                    await self._run_calls()
+                finally:
+                    source.stop()
+                    watching.cancel()
+        finally:
+            reader.release()
+
     @contextmanager
     def _delaying_shutdown(self) -> Generator[None]:
         """Keep a task in the system. Its block is cancelled after its last task, but a call may be saving a reply."""
@@ -93,8 +154,8 @@ class Batch[T]:
         finally:
             over.set()
 
-    async def _work(self) -> None:
-        slice_ = self._system.slice
+    async def _work(self, nursery: trio.Nursery) -> None:
+        slice_, source = self._system.slice, self._source
         while True:
             # A function that skips its items awaits nothing, and would keep a signal from being handled.
             slice_.left -= 1
@@ -114,29 +175,33 @@ class Batch[T]:
             pair = None
             self._running += 1
             try:
-                if (pair := next(self._items, None)) is None:
+                if (pair := next(self._items, None) if source is None else await source.take()) is None:
                     return
+                if self._tasks < self._max_tasks and self._are_all_tasks_busy:
+                    self._add_tasks(nursery, self._tasks)
                 await self._handle(pair[1])
             except BaseException as raised:  # noqa: ASYNC103 (`run` raises it without the nursery's group)
-                _, error = split_cancelled(raised)
-                if error is None or isinstance(error, GeneratorExit):
+                if (error := _failure_in(raised)) is None:
                     raise
                 self._fail(error, "while reading the items" if pair is None else _describe(*pair))
             finally:
                 self._running -= 1
+
+    @property
+    def _are_all_tasks_busy(self) -> bool:
+        return self._running == self._tasks and not (self._source is not None and self._source.is_waited_for)
 
     def _has_free_slot(self) -> bool:
         """Return whether a call can start. If all members are held up, it can, because they may never be free again."""
         slots, is_any_held_up = 0, False
         for ref in self._group.members:
             cell = cell_of(ref)
-            is_busy_after_timeout = cell.current is not None and is_abandoned(cell.current)
-            if is_busy_after_timeout or cell.state != "running":
+            usable, is_held_up = usable_slots_of(cell, self._request)
+            slots += usable
+            if is_held_up:
                 is_any_held_up = True
                 observe(cell, self)
-            else:
-                slots += cell.body.ahead
-        self._group.may_be_held_up_ = is_any_held_up or slots < self._tasks
+        self._group.may_be_held_up_ = is_any_held_up or slots < self._max_tasks
         return slots == 0 or self._running < slots
 
     def invalidate(self, _cell: Cell, /) -> None:
@@ -146,16 +211,23 @@ class Batch[T]:
     async def _handle(self, item: T) -> None:
         if not self._group.members:  # The function may catch this error, and would then do so for every item.
             raise self._group.no_members_()
-        call: object = self._function(item)
-        if not inspect.isawaitable(call):
-            raise TypeError(
-                f"for_each() requires an async function, but {name_of(self._function)}() returned"
-                f" {type(call).__qualname__}. Use map() to ask with its result."
-            )
+        call: Any = self._function(item)
+        if call.__class__ is not CoroutineType:
+            call = self._as_awaitable(call)
         if isinstance(result := await call, CoroutineType):
             result.close()
             raise TypeError(f"{name_of(self._function)}() returned a coroutine that would never run. Add an await.")
         self._finished += 1
+
+    def _as_awaitable(self, call: object) -> Awaitable[object]:
+        if isinstance(call, Request):
+            return self._pool.router.ask(cast("Request[object]", call))
+        if not inspect.isawaitable(call):
+            raise TypeError(
+                f"for_each() requires a method or an async function, but {name_of(self._function)}() returned"
+                f" {type(call).__qualname__}. Use map() to ask with its result."
+            )
+        return call
 
     def _fail(self, error: BaseException, where: str) -> None:
         is_interrupted = self._is_interrupted
@@ -169,6 +241,12 @@ class Batch[T]:
             self._error.add_note(note)
         if not is_interrupted:  # A shutdown lets the running calls finish.
             self._calls.cancel()
+
+
+def _failure_in(raised: BaseException) -> BaseException | None:
+    """Return the part of `raised` that fails a batch, or None if it must propagate."""
+    _, error = split_cancelled(raised)
+    return None if isinstance(error, GeneratorExit) else error
 
 
 def _describe(index: int, item: object) -> str:

@@ -9,7 +9,7 @@ Rejected: A router actor, as in Akka. Each message would cross two mailboxes, an
 # Routing reads the mailboxes of the members for each message; see `_internals`.
 # pyright: reportPrivateUsage=false
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, suppress
 from datetime import timedelta
 from functools import cached_property
@@ -107,7 +107,7 @@ class Pool[M](Ref[M]):
         """See `Router.stream`."""
         return self.router.stream(msg)
 
-    async def map[T, R](self, request: Callable[[T], Asked[M, R]], items: Iterable[T], /) -> list[R]:
+    async def map[T, R](self, request: Callable[[T], Asked[M, R]], items: Iterable[T] | AsyncIterable[T], /) -> list[R]:
         """Ask `request(item)` for each item, and return the replies in the order of the items.
 
         It reads the items, fails and ends in a shutdown like `for_each`. The replies that have arrived are then lost,
@@ -134,15 +134,24 @@ class Pool[M](Ref[M]):
             replies.append(None)
             replies[index] = await self.router.ask(request(item))
 
-        await self.for_each(ask, items)
+        await Batch(self._supervisor.system, self, ask, items, request).run()
         return replies
 
-    async def for_each[T](self, function: Callable[[T], Awaitable[object]], items: Iterable[T], /) -> None:
+    async def for_each[T](
+        self, function: Callable[[T], Awaitable[object] | Asked[M, object]], items: Iterable[T] | AsyncIterable[T], /
+    ) -> None:
         """Await `function(item)` for each item, as many at a time as keep the members busy.
 
-        `function` asks the pool, and uses the reply or catches the error. One call runs for each member, or `ahead`
-        calls for a member in another process. An item is read only when its call can start, so memory does not grow
-        with the input. It is read in the event loop's thread, so a source that blocks stops all actors meanwhile.
+        `function` asks the pool, and uses the reply or catches the error. It can also be a method, or any function that
+        returns a request. The pool is then asked, and the reply is discarded.
+
+        One call runs for each member, or `ahead` calls for a member in another process. For a concurrent or batched
+        method, enough calls run to fill each member's slots, or its batches and the next one. If `function` is not a
+        method, that number comes from the method of the members' class that takes the most calls.
+
+        An item is read only when its call can start, so memory does not grow with the input. A plain iterable is read
+        in the event loop's thread, so one that blocks stops all actors meanwhile. An async iterable, such as the items
+        of a stream, is read by one task. An async generator is closed at the end, also after an error.
 
         With the default router, a member that is restarting, or still busy with an ask that has timed out, is left out
         unless all members are. With `ahead`, the items that were already sent to that member still wait for it.
@@ -151,9 +160,9 @@ class Pool[M](Ref[M]):
         members left, that is `NoMembers`. A crash counts toward the pool's restart limit even if `function` catches it.
         A function that returns a coroutine instead of awaiting it causes a `TypeError`.
 
-        In a shutdown, it starts no more calls, waits for the running ones, and raises `SystemStopped`. An ask that a
-        running call has not yet sent raises `ActorStopped`, which `function` should let pass. If an actor calls this
-        method, however, it continues for as long as the pool accepts that actor's requests.
+        In a shutdown, it starts no more calls, waits for the running ones, and raises `SystemStopped`. A wait for an
+        item is cancelled. An ask that a running call has not yet sent raises `ActorStopped`, which `function` should
+        let pass. If an actor calls this method, however, it continues for as long as the pool accepts its requests.
 
         This is a checkpoint. Cancellation cancels the running calls.
 
@@ -175,7 +184,7 @@ class Pool[M](Ref[M]):
             await pool.for_each(parse, ["1", "two", "3"])
             assert numbers == {1, 3}
         """
-        await Batch(self._supervisor.system, self.group, function, items).run()
+        await Batch(self._supervisor.system, self, function, items, function).run()
 
     def broadcast(self, msg: M, /) -> int:
         """See `Group.broadcast`."""

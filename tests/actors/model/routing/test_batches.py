@@ -238,9 +238,7 @@ async def test_a_function_of_the_wrong_kind_is_refused(system):
         await pool.for_each(forgets_await, [1])
     with pytest.raises(TypeError, match=r"forgets_await\(\) is async\. Use for_each"):
         await pool.map(forgets_await, [1])
-    with pytest.raises(TypeError, match=r"Cannot await Worker\.invert"):
-        await pool.for_each(Worker.invert, [1])
-    with pytest.raises(TypeError, match=r"requires an async function.* returned int\. Use map"):
+    with pytest.raises(TypeError, match=r"requires a method or an async function.* returned int\. Use map"):
         await pool.for_each(abs, [1])
 
 
