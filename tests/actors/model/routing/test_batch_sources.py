@@ -203,7 +203,8 @@ async def test_the_calls_fill_the_slots_and_batches_of_each_member(system, sourc
     assert trio.current_time() - began == 4
     assert set(await pool.map(Wide.size_of_batch, source(range(400)))) == {20}
     sizes = await pool.map(Wide.size_without_linger, source(range(8000)))
-    assert statistics.median(sizes) == 500
+    assert max(sizes) == 500
+    assert statistics.median(sizes) > 250  # A batch without a linger does not wait for a source that is a round behind.
 
 
 async def test_a_plain_method_gets_one_call_and_a_function_those_of_the_widest_method(system):
