@@ -9,7 +9,7 @@ SEED ?= $(shell git rev-list --count --first-parent HEAD)
 # A commit. If it is set, flake8-async skips the files that have not changed since then.
 SINCE ?=
 # What `make bench` runs, and the folder for its results.
-BENCHMARKS := everyday actors savina lifecycle leases channels jobs rate_limits postgres tubes connections links processes entities simulation start metrics page
+BENCHMARKS := everyday actors methods savina lifecycle leases channels jobs rate_limits postgres tubes connections links processes entities simulation start metrics page
 RESULTS := build/bench/$(shell date +%Y%m%d-%H%M%S)
 
 # Many tests wait for real servers, so there are more workers than cores; `make test WORKERS=` runs serially. A timeout

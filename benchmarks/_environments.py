@@ -74,7 +74,7 @@ PEERS: Final = (
         variables={"TENURE_BENCH_BASE": "multiprocTCPBase"},
         n={"tell": 512, "ask": 200, "spawn_stop": 10},
     ),
-    Peer("xoscar", "xoscar_peer.py", "xoscar>=0.12.2,<0.13", n={"tell": 5_000, "ask": 3_000, "spawn_stop": 1_000}),
+    Peer("xoscar", "xoscar_peer.py", "xoscar>=0.13.2,<0.14", n={"tell": 5_000, "ask": 3_000, "spawn_stop": 1_000}),
     Peer("mode", "mode_peer.py", "mode-streaming>=0.7.1,<0.8", n={**_DEFAULT_COUNTS, "tell": 200_000, "ask": 20_000}),
     Peer("triotp", "triotp_peer.py", "triotp>=0.2.1,<0.4", n={**_DEFAULT_COUNTS, "tell": 10_000, "ask": 4_000}),
     Peer("casty", "casty_peer.py", "casty>=0.30.2,<0.31"),

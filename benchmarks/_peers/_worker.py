@@ -44,7 +44,7 @@ class Stopwatch:
         self.cpu += sum(seconds - self._server_times.get(pid, 0) for pid, seconds in self._read_server_times().items())
 
     def _cpu_time(self) -> float:
-        return time.process_time() + sum(map(_cpu_time_of, self.others))
+        return time.process_time() + sum(map(cpu_time_of, self.others))
 
     def _read_server_times(self) -> dict[int, float]:
         times: dict[int, float] = {}
@@ -53,12 +53,12 @@ class Stopwatch:
                 with suppress(OSError):  # the process has exited
                     pid, parent = int(entry.name), int((entry / "stat").read_bytes().rpartition(b")")[2].split()[1])
                     if self.server in (pid, parent):
-                        times[pid] = _cpu_time_of(pid)
+                        times[pid] = cpu_time_of(pid)
         return times
 
 
-def _cpu_time_of(pid: int) -> float:
-    # The kernel's clock of another process, as clock_getcpuclockid(3) gives it.
+def cpu_time_of(pid: int) -> float:
+    """Read the kernel's clock of another process, as clock_getcpuclockid(3) gives it."""
     return time.clock_gettime((~pid << 3) | 2)
 
 

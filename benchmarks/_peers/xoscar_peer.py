@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import os
 from collections.abc import AsyncIterator
 from importlib.metadata import version
 
@@ -33,9 +34,19 @@ class CountingActor(xoscar.StatelessActor):  # type: ignore[misc]
             await self.reached.wait()
 
 
+class StreamingActor(xoscar.StatelessActor):  # type: ignore[misc]
+    def pid(self) -> int:
+        return os.getpid()
+
+    @xoscar.generator
+    async def numbers(self, count: int) -> AsyncIterator[int]:
+        for number in range(count):
+            yield number
+
+
 @contextlib.asynccontextmanager
-async def pool() -> AsyncIterator[str]:
-    running = await xoscar.create_actor_pool(address=f"127.0.0.1:{free_port()}", n_process=0)
+async def pool(children: int = 0) -> AsyncIterator[str]:
+    running = await xoscar.create_actor_pool(address=f"127.0.0.1:{free_port()}", n_process=children)
     async with running:
         yield running.external_address
 
@@ -71,6 +82,26 @@ async def _spawn_stop(watch: Stopwatch, n: int) -> None:
                 await xoscar.destroy_actor(ref)
 
 
+async def _stream(watch: Stopwatch, n: int, *, in_child: bool) -> None:
+    async with pool(children=in_child) as address:
+        place = {"allocate_strategy": xoscar.allocate_strategy.RandomSubPool()} if in_child else {}
+        ref = await xoscar.create_actor(StreamingActor, address=address, uid="source", **place)
+        watch.others += [await ref.pid()] if in_child else []
+        total = 0
+        with watch:
+            async for number in await ref.numbers(n):
+                total += number
+        assert total == n * (n - 1) // 2
+
+
+def stream_ready(watch: Stopwatch, n: int) -> None:
+    asyncio.run(_stream(watch, n, in_child=False))
+
+
+def stream_child(watch: Stopwatch, n: int) -> None:
+    asyncio.run(_stream(watch, n, in_child=True))
+
+
 def tell(watch: Stopwatch, n: int) -> int:
     return asyncio.run(_tell(watch, n))
 
@@ -84,4 +115,4 @@ def spawn_stop(watch: Stopwatch, n: int) -> None:
 
 
 if __name__ == "__main__":
-    main(version("xoscar"), {"tell": tell, "ask": ask, "spawn_stop": spawn_stop})
+    main(version("xoscar"), {case.__name__: case for case in (tell, ask, spawn_stop, stream_ready, stream_child)})

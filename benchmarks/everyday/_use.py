@@ -32,10 +32,11 @@ class Use:
     def cases(self) -> list[Case]:
         """Return its cases, `tenure.NAME` and `plain.NAME`."""
         sides = {"tenure": self.tenure, "plain": self.plain}
-        return [Case(f"{who}.{self.name}", self.name, self.size, partial(_sample, side)) for who, side in sides.items()]
+        return [Case(f"{who}.{self.name}", self.name, self.size, partial(sample, side)) for who, side in sides.items()]
 
 
-def _sample(side: Side, size: int) -> Sample:
+def sample(side: Side, size: int) -> Sample:
+    """Run one side of a use."""
     side(watch := Stopwatch(), size)
     return Sample(size, watch.wall, watch.cpu)
 

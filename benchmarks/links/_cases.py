@@ -23,7 +23,7 @@ LOADS: Final[Mapping[str, int]] = {
 """Message counts for the workloads in `_peers/_link.py`."""
 
 PEERS: Final = (
-    Peer("xoscar", "xoscar_link.py", "xoscar>=0.12.2,<0.13"),  # shares the actor benchmark's environment
+    Peer("xoscar", "xoscar_link.py", "xoscar>=0.13.2,<0.14"),  # shares the actor benchmark's environment
     Peer("grpc", "grpc_link.py", "grpcio>=1.78,<2"),
 )
 
