@@ -68,8 +68,9 @@ def _callers(serve: Callable[[Requests], Awaitable[None]], servers: int, number:
     async def run(watch: Stopwatch, count: int) -> None:
         requests: Requests = asyncio.Queue(1024)
         serving = [asyncio.ensure_future(serve(requests)) for _ in range(servers)]
-        with watch:
-            await asyncio.gather(*(ask_all(requests, max(1, count // number)) for _ in range(number)))
+        asking = asyncio.gather(*(ask_all(requests, max(1, count // number)) for _ in range(number)))
+        with watch:  # The tasks exist already, as on Tenure's side.
+            await asking
         for task in serving:
             task.cancel()
 

@@ -1,7 +1,8 @@
 """The cases on Tenure. Child processes import this module."""
 
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -117,15 +118,34 @@ def items_on_asyncio(request: Callable[[int], Any]) -> Side:
     return in_guest_system(run)
 
 
+async def _together(watch: Stopwatch, number: int, work: Callable[[], Awaitable[None]]) -> None:
+    """Run `work` in `number` tasks, whose start and end are not timed."""
+    begin, finished, end, left = trio.Event(), trio.Event(), trio.Event(), number
+
+    async def run() -> None:
+        nonlocal left
+        await begin.wait()
+        await work()
+        if not (left := left - 1):
+            finished.set()
+        await end.wait()
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(number):
+            nursery.start_soon(run)
+        await trio.sleep(0.01)
+        with watch:
+            begin.set()
+            await finished.wait()
+        end.set()
+
+
 def callers(request: Callable[[int], Any], number: int) -> Side:
     """`number` callers that share the asks."""
 
     async def run(system: System, watch: Stopwatch, count: int) -> None:
         ref = await system.spawn(Service, mailbox=Mailbox(max(number, Mailbox().limit)))
-        with watch:
-            async with trio.open_nursery() as nursery:
-                for _ in range(number):
-                    nursery.start_soon(_ask_all, ref, request, max(1, count // number))
+        await _together(watch, number, partial(_ask_all, ref, request, max(1, count // number)))
 
     return in_system(run)
 
@@ -139,9 +159,6 @@ def streams(number: int) -> Side:
 
     async def run(system: System, watch: Stopwatch, count: int) -> None:
         ref = await system.spawn(Service)
-        with watch:
-            async with trio.open_nursery() as nursery:
-                for _ in range(number):
-                    nursery.start_soon(read, ref, count // number)
+        await _together(watch, number, partial(read, ref, count // number))
 
     return in_system(run)

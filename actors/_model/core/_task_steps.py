@@ -218,7 +218,10 @@ class EmptyRounds:
         The running task must be about to wait, so it loses nothing by taking that step first.
         """
         runnable = self._runner.runq
-        if len(runnable) != 1 or runnable[0] is not task or task._next_send is not RESUME:
+        if len(runnable) != 1 or runnable[0] is not task:
+            return False
+        sent = task._next_send
+        if sent is not RESUME and not (type(sent) is outcome.Value and sent.value is None):  # Trio has taken its step.
             return False
         runnable.pop()
         if not self.skip():

@@ -3,6 +3,7 @@
 from typing import Any
 
 import trio
+from trio.lowlevel import checkpoint
 
 from actors._model.core._execution import execution_of
 lazy from actors._model.core._actor import Actor
@@ -25,11 +26,25 @@ async def handle_call(actor: Actor[Any], message: object) -> None:
     calls = cell.calls or calls_of(cell)
     if execution.concurrent:
         slots = calls.slots or Slots(cell, calls)
-        if slots.add(execution, item):
+        is_saturated = slots.add(execution, item)
+        if is_saturated or cell.mailbox.data:
+            await _queue_further_calls(cell, slots, type(message))
+        if slots.unstarted:
             await slots.wait_until_begun()
     else:
         await _run_in_loop(cell, actor.handlers_.calls[execution], item)
     cell.handled -= 1  # The loop counts this return, but a call counts its own messages.
+
+
+async def _queue_further_calls(cell: Cell, slots: Slots, kind: type[object]) -> None:
+    """Under load, take the calls of each round together. Each ask to a parked loop would take a step of its own."""
+    if cell.async_handlers.get(kind) is not handle_call:
+        return  # A wrapper of the test kit must see each message.
+    slots.add_following(kind)
+    while not (cell.mailbox.depth or cell.signal):
+        await checkpoint()
+        if not slots.add_following(kind):
+            return
 
 
 async def _run_in_loop(cell: Cell, handler: CallHandler, item: MessageEnvelope) -> None:

@@ -96,12 +96,26 @@ class Slots(MethodQueues):
     # -- called by the message loop
 
     def add(self, execution: Execution, item: MessageEnvelope) -> bool:
-        """Queue a call, and begin it if possible. Return whether the loop must call `wait_until_begun`."""
+        """Queue a call, and begin it if possible. Return whether it has to wait for a slot."""
         self.context = copy_context()
         method = self._methods.get(execution) or self._method_of(self.queue_of(execution))
         method.queue.add(item)
-        method.note_arrival(may_step=True)
-        return self.unstarted > 0
+        method.note_arrival(may_step=not self.box.data)
+        return method.is_saturated
+
+    def add_following(self, kind: type[object]) -> bool:
+        """Queue the messages of class `kind` that come next in the mailbox. Return whether there were any."""
+        box, method = self.box, self._methods[execution_of(kind)]
+        data, has_added = box.data, False
+        if box.control or box.arrivals is not None or self.cell.signal is not None or self.has_barrier:
+            return False
+        while data and type(data[0][0]) is kind and not box.control:
+            item = box.take() if box.waiting or box.held else data.popleft()
+            assert item is not None
+            method.queue.add(item)
+            method.note_arrival(may_step=False)
+            has_added = True
+        return has_added
 
     def fill(self, queue: MethodQueue) -> None:
         self._method_of(queue).note_arrival(may_step=False)
@@ -267,6 +281,11 @@ class _MethodSlots:
                 self.end_linger()
         if self._active < self._execution.concurrent:
             self._fill(may_step=may_step)
+
+    @property
+    def is_saturated(self) -> bool:
+        """Whether calls are queued that no task has been woken for."""
+        return len(self.queue.data) > self._woken
 
     @property
     def _has_unclaimed_call(self) -> bool:
