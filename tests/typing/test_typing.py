@@ -17,6 +17,7 @@ FILES = (
     "planted.py",
     "methods_planted.py",
     "headerless_planted.py",
+    "calls_planted.py",
     "scripts_planted.py",
     "composing_planted.py",
     "per_key_planted.py",

@@ -1,0 +1,1 @@
+"""Tests of streaming, concurrent and batched methods."""
