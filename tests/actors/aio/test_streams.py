@@ -74,7 +74,7 @@ async def test_a_task_of_asyncio_reads_a_stream():
 
 @on_asyncio
 async def test_an_apps_ref_streams_on_its_own_loop_and_on_another():
-    app = App("embedded:")
+    app = App("streams", store="embedded:")
     app.actor(Source)
     for is_other_thread in False, True:
         async with app.open():

@@ -6,6 +6,7 @@ and the producer waits while two marks are open. A proxy or a link only passes m
 """
 
 from collections.abc import AsyncGenerator, AsyncIterable, Callable
+from contextlib import suppress
 from math import inf
 from types import AsyncGeneratorType
 from typing import Any, Final, final
@@ -14,8 +15,9 @@ import trio
 from trio.lowlevel import Abort, checkpoint, enable_ki_protection
 
 from actors._model.core._execution import not_streamed
-from actors._model.core._open_scopes import uncancelled_task
+from actors._model.core._open_scopes import close_open_scopes, handler_of, innermost_scope, uncancelled_task
 from actors._model.core._waits import prepare_wait, wait_again
+from lifecycle import ContractViolation
 from lifecycle._util._callables import resolved
 from lifecycle._util._exceptions import split_cancelled
 
@@ -79,7 +81,7 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
         items = _as_generator(call, items)
     window = call.window = Window(call)
     task, slice_, wait = call.task, call.cell.system.slice, prepare_wait(window.abort_wait)
-    step, is_first = anext(items), True
+    step, is_first, innermost = anext(items), True, innermost_scope(task)
     while True:
         task.custom_sleep_data = window  # Trio clears it if the generator waits.
         try:
@@ -87,12 +89,7 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
         except StopAsyncIteration:
             return END
         except BaseException as raised:
-            # The scope of a cancellation can be in a generator that is suspended, and so never catches it.
-            if split_cancelled(raised)[0] is not None and trio.current_effective_deadline() != -inf:
-                raise RuntimeError(
-                    f"{call.label()} iterates over a generator that yields inside a timeout or a nursery. Decorate"
-                    " that generator with trio.as_safe_channel."
-                ) from raised
+            await _unwind_inner_generator(call, innermost, raised)  # noqa: ASYNC102 (shielded inside)
             raise
         try:
             has_waited = task.custom_sleep_data is None
@@ -120,6 +117,20 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
             step = items.athrow(raised)
         else:
             step = anext(items)
+
+
+async def _unwind_inner_generator(call: RunningCall, innermost: object, raised: BaseException) -> None:
+    """Remove the scopes that another generator holds open at its `yield`, while `raised` leaves the method's own."""
+    if isinstance(raised, GeneratorExit):
+        return
+    if innermost_scope(call.task) is not innermost:
+        with suppress(ContractViolation):  # The method could not help it, if its consumer has left.
+            await close_open_scopes(call.cell, innermost, handler_of(call.items[0][0]), raised)
+    if split_cancelled(raised)[0] is not None and trio.current_effective_deadline() != -inf:  # No scope will catch it.
+        raise RuntimeError(
+            f"{call.label()} iterates over a generator that yields inside a timeout or a nursery. Decorate that"
+            " generator with trio.as_safe_channel."
+        ) from raised
 
 
 async def _as_generator(call: RunningCall, items: object) -> AsyncGenerator[object]:

@@ -25,7 +25,6 @@ lazy from trio.lowlevel import Task
 
 from actors._model.core._execution import execution_of
 from actors._model.core._waits import prepare_wait, wait_again
-from actors._model.mailbox._envelopes import is_abandoned
 from actors._model.mailbox._method_queues import MethodQueues
 from actors._model.stopping._policy import DEFAULT_TIMEOUT
 from lifecycle._util._fresh_context import start_in_fresh_context
@@ -126,10 +125,8 @@ class Slots(MethodQueues):
         return method
 
     async def wait_until_begun(self) -> None:
-        """Wait until the calls that have got a slot have begun. If another call comes next, leave that to it."""
-        data = self.box.data
-        is_call_next = bool(data) and execution_of(type(data[0][0])).concurrent > 0 and not is_abandoned(data[0])
-        while self.unstarted and (self.has_barrier or not is_call_next):
+        """Wait until the calls that have got a slot have begun."""
+        while self.unstarted:
             await self.box.doze()
 
     def take(self) -> MessageEnvelope | None:

@@ -137,7 +137,8 @@ def stream_edges(node: RunningCall | Reader | StreamAsk) -> list[Edge]:
     if isinstance(node, StreamAsk):
         waits = node.reader.waits
         is_being_read = waits is not None and node in waits.asks
-        return [(node.reader,)] if node.is_open and not is_being_read else []
+        is_being_cancelled = node.cell.ending == "kill" or bool(node.cell.failures)
+        return [(node.reader,)] if node.is_open and not (is_being_read or is_being_cancelled) else []
     stream = node.items[0][2] if isinstance(node, RunningCall) and node.items else None
     return [(stream,)] if type(stream) is StreamAsk else []
 

@@ -145,6 +145,7 @@ async def test_only_a_sequence_of_the_right_length_is_a_result(system):
         assert f"each of its 1 items, or None (got {got})" in str(crash.value.cause)
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_crash_during_the_linger_keeps_the_items_for_the_next_instance(autojump_clock):
     class Fragile(Writer):
         async def started(self) -> None:

@@ -180,7 +180,7 @@ async def test_each_call_has_its_own_context_variables_sender_and_deadline(syste
             inherited = USER.get()
             USER.set(user)
             await trio.lowlevel.checkpoint()
-            return inherited, USER.get(), self.context.sender, self.context.deadline < float("inf")
+            return inherited, USER.get(), self.context.sender, self.context.deadline < trio.current_time() + 31
 
     async def client(inbox: Inbox, server, replies):
         replies.append((await server.ask(Server.serve("client"), timeout=30), inbox.context.ref))
@@ -289,7 +289,7 @@ async def test_a_cancelled_call_keeps_its_slot_until_its_thread_returns(has_own_
             events.append("call")
             with scope if blocks else trio.CancelScope():
                 if blocks:
-                    await self.context.service.lanes.storage.run(block)
+                    await self.context.service.lanes.storage_io.run(block)
 
     token, scope = trio.lowlevel.current_trio_token(), trio.CancelScope()
     async with open_system() as system:
@@ -346,6 +346,7 @@ async def test_a_shutdown_keeps_the_timer_that_calls_need(autojump_clock):
     assert system.report.is_healthy()
 
 
+@pytest.mark.actor_system(unread_failures=ValueError)
 async def test_a_siblings_restart_waits_for_the_running_calls_and_keeps_the_queued_ones(autojump_clock):
     class Fragile(Actor):
         @method

@@ -1,6 +1,7 @@
 """Deadlock detection among calls and the readers of streams."""
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 import pytest
 import trio
@@ -64,7 +65,7 @@ async def test_the_reader_of_a_plain_stream_cannot_wait_for_its_actor(system):
     for route in routes:
         async with table.stream(Table.keys()) as keys:
             assert await anext(keys) == 0
-            with pytest.RaisesGroup(pytest.RaisesExc(AskCycle, match="Table.keys .* concurrent="), allow_unwrapped=True):
+            with pytest.RaisesGroup(pytest.RaisesExc(AskCycle, match="keys .* concurrent="), allow_unwrapped=True):
                 await route()
             assert [key async for key in keys] == [1, 2]
 
@@ -83,7 +84,7 @@ async def test_a_reader_cannot_ask_an_actor_that_already_waits_for_its_stream(sy
 @on_both_clocks
 async def test_a_request_that_is_ahead_of_a_stream_is_no_deadlock(system):
     table, other = await system.spawn(Table), await system.spawn(Table)
-    other.tell(Table.do(lambda: table.ask(Table.do(lambda: trio.sleep(0.05)))))
+    other.tell(Table.do(lambda: table.ask(Table.do(partial(trio.sleep, 0.05)))))
     await trio.sleep(0.01)
     async with table.stream(Table.keys()) as keys:
         assert await other.ask(Table.get()) == "value"

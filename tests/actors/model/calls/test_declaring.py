@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from actors import Actor, Call, InvalidSetting, batched, method
-from actors.entities import Entity, open_entities
+from actors.entities import Entity, MemoryEntityStore, open_entities
 
 
 async def generator(self):
@@ -128,5 +128,5 @@ async def test_an_entity_refuses_these_methods(actor_system, declare):
             return 0
 
     with pytest.raises(InvalidSetting, match=r"Account\.work cannot be a generator.*per_key"):
-        async with open_entities(actor_system, "embedded:", [Account]):
+        async with open_entities(actor_system, Account, store=MemoryEntityStore()):
             pass

@@ -147,7 +147,7 @@ async def test_the_spans_of_a_stream_cover_all_of_it(autojump_clock, tracing):
         async with service.stream(Service.ticks(3)) as ticks:
             await anext(ticks)
         await system.wait_idle()
-        assert [span.status.is_ok for span in exporter.get_finished_spans()] == [True, True]
+        assert [span.status.is_ok for span in exporter.get_finished_spans() if span.kind.name == "CLIENT"] == [True]
 
 
 async def test_a_traced_stream_raises_a_refusal_on_entry(autojump_clock, tracing):

@@ -182,7 +182,7 @@ async def test_a_streaming_message_is_refused_on_every_other_route(system):
             self.context.send_after(1, Source.count(1))
 
     source, message = await system.spawn(Ticker), Source.count(1)
-    topic = Topic()
+    topic = Topic("news")
     topic.subscribe(source)
     await read_all(source.stream(message))  # The class is then known to the fast paths.
     for send in source.ask, source.send, lambda _: source.ask(Ticker.start()):
@@ -326,7 +326,7 @@ async def test_a_decorator_keeps_a_generator_a_stream_unless_it_is_async(system)
 @on_both_clocks
 async def test_a_nested_generator_that_yields_inside_its_timeout_is_named(system):
     async def helper():
-        with trio.move_on_after(0.01):
+        with trio.move_on_after(0.2):
             while True:
                 yield 1  # noqa: ASYNC119
 
@@ -336,16 +336,21 @@ async def test_a_nested_generator_that_yields_inside_its_timeout_is_named(system
         @method
         async def items(self) -> AsyncIterator[int]:
             kept.append(helper())
-            async for item in kept[0]:
+            async for item in kept[-1]:
                 yield item
 
     ref = await (await system.supervise(one_for_one())).start(Child(Nesting))
     with pytest.raises(ActorCrashed) as crash:
         async with ref.stream(Nesting.items()) as items:
             async for _ in items:
-                await trio.sleep(0.02)
-    assert "trio.as_safe_channel" in str(crash.value) + str(crash.value.cause.__cause__)
-    await kept[0].aclose()
+                await trio.sleep(0.1)
+    assert "trio.as_safe_channel" in str(crash.value.cause)
+    async with ref.stream(Nesting.items()) as items:  # Leaving in time is no crash.
+        await anext(items)
+    await system.wait_idle()
+    assert ref.generation == 2
+    for generator in kept:
+        await generator.aclose()
 
 
 @on_both_clocks
@@ -387,6 +392,7 @@ async def test_the_stream_of_a_pool_waits_for_a_member_with_space(actor_system):
     began = trio.current_time()
     assert await read_all(pool.stream(Member.count(2))) == [0, 1]
     assert trio.current_time() - began == pytest.approx(2)
+    await actor_system.wait_idle()
 
 
 @on_both_clocks
