@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Any, Final, cast
 lazy import decimal
 
-from trio.lowlevel import current_task
+from trio.lowlevel import Task, current_task
 
 _NOTHING = sentinel("_NOTHING")
 _DECIMAL_SETTINGS: Final = attrgetter("prec", "rounding", "Emin", "Emax", "capitals", "clamp", "traps")
@@ -45,6 +45,32 @@ def template_context() -> Context:
     return template
 
 
+class ContextTemplate:
+    """The current context variables, for tasks that run one unit of work after another."""
+
+    __slots__ = ("_context", "_values")
+
+    def __init__(self) -> None:
+        self._context = template_context()
+        self._values = tuple(self._context.items())
+
+    def copy(self) -> Context:
+        """Return a `fresh_context` with these values."""
+        return fresh_context(self._context)
+
+    def renew(self, task: Task) -> bool:
+        """Give `task` a copy from its next step on, unless it has just these values. Return whether it has got one."""
+        context = task.context
+        if len(context) == len(self._values):
+            for variable, value in self._values:  # `==` would run the application's code.
+                if context.get(variable, _NOTHING) is not value:
+                    break
+            else:
+                return False
+        task.context = self.copy()
+        return True
+
+
 @cache
 def _decimal_variable() -> ContextVar[Any]:
     probe = Context()
@@ -52,14 +78,12 @@ def _decimal_variable() -> ContextVar[Any]:
     return next(iter(probe), ContextVar[Any]("unused"))  # Python can be built to keep it per thread instead.
 
 
-def start_in_fresh_context(
-    coroutine: Coroutine[Any, Any, None], source: Context | None = None
-) -> Awaitable[None] | None:
+def start_in_fresh_context(coroutine: Coroutine[Any, Any, None]) -> Awaitable[None] | None:
     """Run the first step of a coroutine in a `fresh_context`. Unless it has finished, await the result at once.
 
     This saves most of the cost of `InContext` for a coroutine that usually does not wait.
     """
-    context = fresh_context(source)
+    context = fresh_context()
     request = context.run(next, coroutine.__await__(), _NOTHING)
     return None if request is _NOTHING else InContext(coroutine, context, request)
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from typing import Any, Final, final
 
 import trio
-from trio.lowlevel import current_task, enable_ki_protection
+from trio.lowlevel import enable_ki_protection
 
 from actors._errors import ActorCrashed, ActorStopped, combine_failures
 from actors._model.core._current import CURRENT_CALL
@@ -44,7 +44,13 @@ class RunningCall:
     )  # fmt: skip
 
     def __init__(
-        self, cell: Cell, calls: ActorCalls, handler: CallHandler, items: list[MessageEnvelope], scope: trio.CancelScope
+        self,
+        cell: Cell,
+        calls: ActorCalls,
+        handler: CallHandler,
+        items: list[MessageEnvelope],
+        task: trio.lowlevel.Task,
+        scope: trio.CancelScope,
     ) -> None:
         self.cell: Final = cell
         self.handler: Final = handler
@@ -53,7 +59,7 @@ class RunningCall:
         """The messages that have no answer yet."""
         self.kind: Final = type(items[0][0])
         self.scope: Final = scope
-        self.task: Final = current_task()
+        self.task: Final = task
         self.began: float = cell.system.clock_()
         self.waits: BlockingWaits | None = None
         """The waits of a concurrent call. Those of any other block the actor itself."""
@@ -97,8 +103,7 @@ class RunningCall:
     async def run(self) -> None:
         """Call the method, and answer its messages. Call it inside `scope`. Raises no ordinary exception."""
         cell, task = self.cell, self.task
-        innermost = getattr(task, INNERMOST_SCOPE, None)
-        CURRENT_CALL.set(self)
+        innermost, token = getattr(task, INNERMOST_SCOPE, None), CURRENT_CALL.set(self)
         try:
             try:
                 tracer = cell.system.tracer
@@ -113,8 +118,8 @@ class RunningCall:
                 await close_open_scopes(cell, innermost, handler_of(self.items[0][0]))
             if self.execution.batch_size:
                 self._reply_to_batch(result)
-            else:
-                self._reply(result)
+            elif (ask := self._take_handled()[0][2]) is not None and not ask.done:
+                ask.settle(result)
         except BaseException as raised:  # noqa: ASYNC103 (what is no failure is raised again)
             if isinstance(raised, trio.Cancelled | BaseExceptionGroup):
                 cell.system.count_interrupted_(cell, raised)
@@ -127,9 +132,8 @@ class RunningCall:
         finally:
             if self.items:
                 self._report_unanswered()
-            # A concurrent call has a context of its own, and an abandoned coroutine is closed in another one.
-            if not self.execution.concurrent and CURRENT_CALL.get() is self:
-                CURRENT_CALL.set(None)
+            if CURRENT_CALL.get() is self:  # An abandoned coroutine is closed in another context.
+                CURRENT_CALL.reset(token)
 
     def _invoke(self) -> Any:
         execution, call = self.execution, self.handler.call
@@ -172,11 +176,6 @@ class RunningCall:
             for item in items:
                 uncharge(item)
         return items
-
-    def _reply(self, value: object) -> None:
-        ask = self._take_handled()[0][2]
-        if ask is not None and not ask.done:
-            ask.settle(value)
 
     def _reply_to_batch(self, results: Any) -> None:
         values = [None] * len(self.items) if results is None else list(results) if _is_sequence(results) else None

@@ -48,7 +48,7 @@ async def _queue_further_calls(cell: Cell, slots: Slots, kind: type[object]) -> 
 
 
 async def _run_in_loop(cell: Cell, handler: CallHandler, item: MessageEnvelope) -> None:
-    call = RunningCall(cell, calls_of(cell), handler, [item], trio.CancelScope())
+    call = RunningCall(cell, calls_of(cell), handler, [item], trio.lowlevel.current_task(), trio.CancelScope())
     try:
         if not handler.execution.batch_size:
             with call.scope:

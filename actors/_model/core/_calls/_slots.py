@@ -15,7 +15,6 @@ loop, they would be cancelled together with the handler of an abandoned ask.
 """
 
 import logging
-from contextvars import copy_context
 from math import inf
 from typing import Final, final
 
@@ -27,7 +26,7 @@ from actors._model.core._execution import execution_of
 from actors._model.core._waits import prepare_wait, wait_again
 from actors._model.mailbox._method_queues import MethodQueues
 from actors._model.stopping._policy import DEFAULT_TIMEOUT
-from lifecycle._util._fresh_context import start_in_fresh_context
+from lifecycle._util._fresh_context import ContextTemplate
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._execution import Execution
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
@@ -54,7 +53,7 @@ class Slots(MethodQueues):
         super().__init__(cell.mailbox)
         self.cell: Final = cell
         self.calls: Final = calls
-        self.context = copy_context()
+        self.context = ContextTemplate()
         """The actor's context variables, as they were between two handlers."""
         self.tasks = 0
         self.scopes: Final[set[trio.CancelScope]] = set()
@@ -88,15 +87,15 @@ class Slots(MethodQueues):
             return False
         return (term := cell.namespace.term) is None or not term.has_expired()
 
-    def running_calls(self, execution: Execution) -> dict[RunningCall, None]:
-        """Return the running calls of one method."""
-        return {} if (method := self._methods.get(execution)) is None else method.running
+    def has_free_slot(self, execution: Execution) -> bool:
+        """Return whether a method has a slot that no task has taken."""
+        return (method := self._methods.get(execution)) is None or method.active < execution.concurrent
 
     # -- called by the message loop
 
     def add(self, execution: Execution, item: MessageEnvelope) -> bool:
         """Queue a call, and begin it if possible. Return whether it has to wait for a slot."""
-        self.context = copy_context()
+        self.context = ContextTemplate()
         method = self._methods.get(execution) or self._method_of(self.queue_of(execution))
         method.queue.add(item)
         method.note_arrival(may_step=not self.box.data)
@@ -255,14 +254,13 @@ class Slots(MethodQueues):
 class _MethodSlots:
     """The tasks of one concurrent method."""
 
-    __slots__ = ("_active", "_execution", "_idle", "_linger", "_since", "_slots", "_woken", "queue", "running")
+    __slots__ = ("_execution", "_idle", "_linger", "_since", "_slots", "_woken", "active", "queue")
 
     def __init__(self, slots: Slots, queue: MethodQueue) -> None:
         self._slots, self._execution = slots, queue.execution
         self.queue: Final = queue
-        self.running: Final[dict[RunningCall, None]] = {}
         self._idle: dict[Task, None] = {}
-        self._active = 0
+        self.active = 0
         self._woken = 0
         """The active tasks that have yet to take a call. A batched method has at most one, which collects."""
         self._linger: trio.CancelScope | None = None
@@ -276,7 +274,7 @@ class _MethodSlots:
                 self._since = self._slots.cell.system.clock_()
             if len(self.queue.data) >= size:
                 self.end_linger()
-        if self._active < self._execution.concurrent:
+        if self.active < self._execution.concurrent:
             self._fill(may_step=may_step)
 
     @property
@@ -292,14 +290,15 @@ class _MethodSlots:
     def _fill(self, *, may_step: bool = False) -> None:
         """Let a task take a call, if a slot is free."""
         slots, execution = self._slots, self._execution
-        if self._active >= execution.concurrent or not self._has_unclaimed_call or not slots.may_start:
+        if self.active >= execution.concurrent or not self._has_unclaimed_call or not slots.may_start:
             return
-        self._active += 1
+        self.active += 1
         self._woken += 1
         slots.active += 1
         slots.unstarted += not execution.batch_size
         if self._idle:
             task, _ = self._idle.popitem()
+            slots.context.renew(task)
             dispatcher = slots.box.slice.dispatcher
             (dispatcher.step_or_wake if may_step else dispatcher.wake)(task)
             return
@@ -321,18 +320,19 @@ class _MethodSlots:
         slots.scopes.add(scope)
         try:
             with scope:
-                await self._run_calls(scope)
+                await self._run_calls(task, scope)
                 while not (scope.cancel_called or slots.is_closed) and len(self._idle) < MAX_IDLE_TASKS:
+                    slots.context.renew(task)  # This releases the values of the last call.
                     self._idle[task] = None
                     await wait_again(sleep)
-                    await self._run_calls(scope)
+                    await self._run_calls(task, scope)
         finally:
             slots.scopes.remove(scope)
             slots.tasks -= 1
             if not slots.tasks:
                 slots.box.end_doze()
 
-    async def _run_calls(self, scope: trio.CancelScope) -> None:
+    async def _run_calls(self, task: Task, scope: trio.CancelScope) -> None:
         """Run calls in one slot until the queue is empty, or `scope` is cancelled."""
         slots, queue, execution = self._slots, self.queue, self._execution
         cell, slice_ = slots.cell, slots.box.slice
@@ -353,30 +353,30 @@ class _MethodSlots:
                 if (handler := cell.target.handlers_.calls.get(execution)) is None:  # after `become`
                     for item in items:
                         cell.reject(item)
-                    has_waited = False
                 else:
-                    call = RunningCall(cell, slots.calls, handler, items, scope)
-                    self.running[call] = None
+                    call = task.custom_sleep_data = RunningCall(cell, slots.calls, handler, items, task, scope)
                     slots.subscriptions += execution.streams
                     try:
-                        rest = start_in_fresh_context(call.run(), slots.context)
-                        if has_waited := rest is not None:
-                            await rest
+                        await call.run()
                     finally:
                         for lane_call, owner in call.lane_calls:
                             await owner.wait(lane_call, awaits_background=True)  # noqa: ASYNC102 (shielded)
-                        del self.running[call]
                         call.end()
                         if execution.streams:
                             slots.stream_ended(call)
+                if scope.cancel_called or not queue.data:
+                    return
+                has_waited, task.custom_sleep_data = task.custom_sleep_data is None, None  # Trio clears it in a wait.
                 slice_.left -= 1
-                if queue.data and not has_waited and (slice_.left < 0 or slice_.clock() > slice_.end):
+                is_slice_over = not has_waited and (slice_.left < 0 or slice_.clock() > slice_.end)
+                if slots.context.renew(task) or is_slice_over:
                     await checkpoint()
                     slice_.renew()
-                if scope.cancel_called or not self._has_unclaimed_call:
+                if self._woken and not self._has_unclaimed_call:
                     return
         finally:
-            self._active -= 1
+            task.custom_sleep_data = None
+            self.active -= 1
             slots.active -= 1
             if queue.data:
                 self._fill()

@@ -94,10 +94,11 @@ def call_edges(cell: Cell, item: MessageEnvelope, before: float = inf) -> list[E
 
 def _slot_edges(calls: ActorCalls, execution: Execution, before: float) -> list[Edge]:
     edges: list[Edge] = []
-    running = () if calls.slots is None else calls.slots.running_calls(execution)
     # Stopping at the first call or stream that can go on keeps this fast for a method with thousands of slots.
-    if len(running) >= execution.concurrent and all(_may_be_blocked(call) for call in running):
-        edges.append(tuple(running))
+    if calls.slots is not None and not calls.slots.has_free_slot(execution):
+        blocked = tuple(takewhile(_may_be_blocked, (call for call in calls.running if call.execution is execution)))
+        if len(blocked) == execution.concurrent:
+            edges.append(blocked)
     streams = calls.streams.get(execution, {})
     if len(streams) >= execution.concurrent and all(
         stream.number < before and _may_be_blocked(stream.reader) for stream in islice(streams, execution.concurrent)
