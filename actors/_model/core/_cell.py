@@ -384,7 +384,9 @@ class Cell(TaskRecord):
         """Return the number of queued and in-flight messages, plus a penalty if the actor is not running."""
         load = self.mailbox.depth + (0 if self.state == "running" else UNAVAILABLE_LOAD)
         if self.calls is not None:
-            load += self.calls.in_flight + self.mailbox.queued - self.mailbox.depth
+            load += self.calls.in_flight
+        if (methods := self.mailbox.methods) is not None:
+            load += methods.depth + methods.further_forwarded
         if self.current is None:
             return load
         # A proxy counts one message however many it has forwarded, unless the oldest has timed out. A process that
@@ -420,7 +422,8 @@ class Cell(TaskRecord):
         if (work := self.shown_work) is not None:
             label, others = work.label(), len(self.running_work) - 1
         elif self.current is not None:
-            label, others = type(self.current[0]).__qualname__, len(self.running_work)
+            forwarded = 0 if self.mailbox.methods is None else self.mailbox.methods.further_forwarded
+            label, others = type(self.current[0]).__qualname__, len(self.running_work) + forwarded
         else:
             return None
         return f"{label} and {others} more" if others else label

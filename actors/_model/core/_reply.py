@@ -45,10 +45,11 @@ class Ask:
     """An in-flight request. It wakes the caller directly, which is cheaper than an event or a channel."""
 
     __slots__ = (
-        "abandoned", "cell", "deferred", "done", "error", "expires_at", "is_caller_running", "message", "parked",
-        "sender", "serial", "task", "trace", "value",
+        "abandoned", "cell", "deferred", "done", "error", "expires_at", "is_caller_running", "is_held", "message",
+        "parked", "sender", "serial", "task", "trace", "value",
     )  # fmt: skip
 
+    is_held: bool  # set only by `note_barrier`
     serial: int  # set only for remote asks
     trace: TracedMessage  # set only if the system has a tracer
 
@@ -94,6 +95,10 @@ class Ask:
     def emit(self, value: object, flow: Flow) -> None:
         """Deliver an item of a stream. This must call `flow.count`, unless it abandons the request."""
         raise NotImplementedError
+
+    def note_barrier(self, *, is_held: bool) -> None:
+        """Record that the request begins or ceases to wait at the barrier of an exclusive method, in any process."""
+        self.is_held = is_held
 
     def count_if_late(self) -> None:
         """Count the reply that is being given, if the caller has stopped waiting."""

@@ -158,6 +158,16 @@ class MethodQueues:
         """Whether the mailbox's fast path must stay off."""
         return bool(self.full)
 
+    @property
+    def further_forwarded(self) -> int:
+        """The calls that a proxy has in flight, besides the message that it shows as the current one."""
+        return 0
+
+    @property
+    def has_only_subscriptions(self) -> bool:
+        """Whether a proxy has concurrent streams in flight, and nothing else."""
+        return False
+
     # -- inspection
 
     @property
@@ -176,7 +186,8 @@ class MethodQueues:
         return bool(self.held.data) or self._released is not None
 
     @property
-    def _has_earlier_calls(self) -> bool:
+    def has_earlier_calls(self) -> bool:
+        """Whether an exclusive message must wait."""
         return self.is_running or any(queue.data for queue in self.queues.values())
 
     def queue_of(self, execution: Execution) -> MethodQueue:
@@ -248,7 +259,7 @@ class MethodQueues:
         is_exclusive = execution_of(type(item[0])).exclusive
         if item is self._released:
             self._released = None
-        elif self.has_barrier or (is_exclusive and self._has_earlier_calls):
+        elif self.has_barrier or (is_exclusive and self.has_earlier_calls):
             if not self.obeys_barrier(item):
                 return False
             self._add_held(item)
@@ -268,6 +279,7 @@ class MethodQueues:
             return
         try:
             if ask is not None:
+                ask.note_barrier(is_held=True)
                 check_accepted_ask(ask)  # Its sender could not know of a barrier that was still in the mailbox.
         except AskCycle as cycle:
             assert ask is not None
@@ -295,10 +307,11 @@ class MethodQueues:
                 if not held.data:
                     return
             is_exclusive = execution_of(type(held.data[0][0])).exclusive
-            if is_exclusive and not is_abandoned(held.data[0]) and self._has_earlier_calls:
+            if is_exclusive and not is_abandoned(held.data[0]) and self.has_earlier_calls:
                 return
             if (item := held.take()) is None:
                 return
+            _leave_barrier(item)
             if is_abandoned(item):
                 self.box.cell.skip(item)
             elif is_exclusive:
@@ -318,6 +331,8 @@ class MethodQueues:
         self.unblock()
         self.full.clear()
         released, self._released = self._released, None
+        for item in self.held.data:
+            _leave_barrier(item)
         for queue in self.all:
             if queue is self.held and released is not None:
                 items += box.pop_control(lambda item: item is released)
@@ -329,6 +344,11 @@ class MethodQueues:
         self.end_lingers()
         box.admit()
         box.restore_fast_path()
+
+
+def _leave_barrier(item: MessageEnvelope) -> None:
+    if (ask := item[2]) is not None:
+        ask.note_barrier(is_held=False)
 
 
 def _undeferred(item: MessageEnvelope) -> MessageEnvelope:

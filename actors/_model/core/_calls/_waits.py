@@ -78,18 +78,22 @@ def call_edges(cell: Cell, item: MessageEnvelope, before: float = inf) -> list[E
     execution, calls, methods = execution_of(type(message)), cell.calls, cell.mailbox.methods
     if calls is None or (type(ask) is StreamAsk and ask.has_begun):
         return []
-    is_behind_barrier = methods is not None and methods.has_barrier and methods.obeys_barrier(item)
-    if methods is not None and is_behind_barrier and ask is not None and ask.deferred:
-        is_behind_barrier = any(held is ask for _, _, held in methods.held.data)
-    if execution.exclusive or is_behind_barrier:
+    is_in_mailbox = ask is None or not ask.deferred
+    will_be_held = methods is not None and is_in_mailbox and methods.has_barrier and methods.obeys_barrier(item)
+    if execution.exclusive or will_be_held or _is_held(ask):
         subscriptions = (each for each in calls.open_streams() if each.execution.concurrent and each is not ask)
         earlier = [
             (stream,)
             for stream in subscriptions
-            if stream.has_begun or (execution.exclusive and stream.number < before)
+            if stream.has_begun
+            or (stream.number < before and (execution.exclusive or (_is_held(ask) and not _is_held(stream))))
         ]
         return [*_concurrent_calls(calls), *earlier]
     return _slot_edges(calls, execution, before) if execution.concurrent else []
+
+
+def _is_held(ask: Ask | None) -> bool:
+    return getattr(ask, "is_held", False)
 
 
 def _slot_edges(calls: ActorCalls, execution: Execution, before: float) -> list[Edge]:

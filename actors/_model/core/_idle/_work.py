@@ -53,6 +53,8 @@ def _has_endless_loops(cell: Cell) -> bool:
 def _has_messages(cell: Cell) -> bool:
     if cell.calls is not None and cell.calls.has_finite_work:
         return True
+    if cell.mailbox.methods is not None and cell.mailbox.methods.has_only_subscriptions:
+        return cell.mailbox.depth > 0
     return not cell.body.interrupt_on_stop and bool(cell.mailbox.depth or cell.current or running_jobs(cell))
 
 
