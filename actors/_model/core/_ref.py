@@ -154,8 +154,8 @@ class Ref(Generic[M_contra]):
             else:
                 box.slice.backlogs[box] = None
             data.append((msg, current_cell(), None))
-        elif not box.offer((msg, current_cell(), None)):
-            raise box.full()
+        elif not box.offer(item := (msg, current_cell(), None)):
+            raise box.full_for(item)
 
     async def send(self, msg: M_contra, /) -> None:
         """Send `msg` with backpressure: under the `wait` policy, block until the mailbox has space.

@@ -290,6 +290,11 @@ class BudgetedMessageQueue(MessageQueue):
         if withdraw is not None:
             withdraw()
 
+    def gate(self) -> None:
+        self._withdraw()  # The request may be for a send that is refused now.
+        super().gate()
+        self.admit()
+
     def close(self) -> None:
         self._withdraw()
         super().close()

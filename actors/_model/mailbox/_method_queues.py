@@ -44,7 +44,7 @@ class MethodQueue(MessageQueue):
         self.owner: Final = owner
         self.execution: Final = execution
         self.capacity: Final = max(self.spec.limit, execution.batch_size)
-        self.on_drop = owner.box.on_drop
+        self.on_drop = self._count_drop
         self.open()
 
     def add(self, item: MessageEnvelope) -> None:
@@ -103,6 +103,12 @@ class MethodQueue(MessageQueue):
         return self.held.hold(notice)
 
     # -- the parts of a mailbox that belong to the real one
+
+    def _count_drop(self) -> None:
+        box = self.owner.box
+        box.dropped += 1
+        if box.on_drop is not None:
+            box.on_drop()
 
     def _admit(self, wakeups: DelayedWakeups | None) -> None:
         owner = self.owner

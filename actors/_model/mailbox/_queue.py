@@ -394,6 +394,11 @@ class MessageQueue:
         """Return the error for a message that does not fit."""
         return MailboxFull(self.cell.path, self.spec.limit, len(self.data) + len(self.waiting or ()))
 
+    def full_for(self, item: MessageEnvelope) -> MailboxFull:
+        """Like `full`, but describe the queue of the message's method, if that is the one without space."""
+        queue = None if self.methods is None else self.methods.full_queue(item)
+        return (self if queue is None else queue).full()
+
     async def send(self, item: MessageEnvelope) -> None:
         """Enqueue a message, blocking if the policy requires it. See `Ref.send`."""
         if is_cancelled():
@@ -410,12 +415,12 @@ class MessageQueue:
             if not (self._offer_late_send(item) if self.closed else self.offer(item)):
                 _, sender, _ = item
                 if sender is self.cell and must_await(self.cell, current_task()):
-                    raise self.full()  # waiting for its own mailbox would deadlock
+                    raise self.full_for(item)  # waiting for its own mailbox would deadlock
                 try:
                     await send_when_space(self, item)
                 except AskCycle:
                     if sender is self.cell:  # All its slots have calls that wait for space in their own queue.
-                        raise self.full() from None
+                        raise self.full_for(item) from None
                     raise
             elif self.dropped != dropped:
                 # Such a mailbox never blocks, so a loop would starve every other task. This counts, and reads no clock,

@@ -85,7 +85,7 @@ class KeyTable:
             return False
         box = self.recipient(key, item[0])._mailbox  # pyright: ignore[reportPrivateUsage]
         if not box.offer(item):
-            raise box.full()
+            raise box.full_for(item)
         return True
 
     @enable_ki_protection

@@ -24,6 +24,7 @@ from actors import (
     drop_stale,
     handles,
 )
+from actors.testing import open_test_system
 from lifecycle import Budget, BudgetClosed, BudgetExhausted, Rate, Reserve
 from tests.actors._systems import (
     Ask,
@@ -609,3 +610,20 @@ async def test_a_message_that_has_no_size_counts_no_bytes(system: System) -> Non
 def test_invalid_budget_is_rejected(settings: dict[str, Any]) -> None:
     with pytest.raises(InvalidSetting, match=r"^Mailbox (budget|size) must be"):
         Mailbox(**settings)
+
+
+@pytest.mark.parametrize("how", ["ask", "send"])
+async def test_a_shutdown_refuses_a_sender_that_waits_for_a_permit(autojump_clock: MockClock, how: str) -> None:
+    budget, outcomes = Budget.root("root", count=1), []
+
+    async def request(target: Ref[Any]) -> None:
+        outcomes.append(await outcome_of(getattr(target, how), Ask(1)))
+
+    async with trio.open_nursery() as nursery, open_test_system(unhealthy=True) as system:
+        target = await system.spawn(Recorder, [], mailbox=Mailbox(budget=budget))
+        await system.spawn(Recorder, [], needs=[target])
+        target.tell(AskSlowly(2))
+        nursery.start_soon(request, target)
+        await wait_all_tasks_blocked()
+    assert [type(each) for each in outcomes] == [ActorStopped]
+    assert nothing_left(budget)

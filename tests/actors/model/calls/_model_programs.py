@@ -1,0 +1,256 @@
+"""Random programs that call a `Worker`, and the code that runs them."""
+
+import random
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from math import inf
+from types import SimpleNamespace
+
+import attrs
+import trio
+
+from actors import (
+    Actor,
+    ActorError,
+    Child,
+    Mailbox,
+    coalesce,
+    drop_stale,
+    method,
+    one_for_all,
+    one_for_one,
+    open_system,
+)
+from lifecycle import Budget
+from tests.actors._systems import Crash
+
+from ._model_worker import AHEAD, BATCHED, METHODS, TICK, Declined, Journal, Order, Worker, pause
+
+POLICIES = ("wait", "wait", "wait", "wait", "reject", "drop_newest", "drop_oldest", "coalesce", "drop_stale")
+CONTROLS = ("drain", "stop", "kill", "drain_system", "stop_system", "kill_system")
+
+
+@attrs.frozen
+class Request:
+    """One step of a client. `how` is `tell`, `send`, `ask` or `stream`."""
+
+    how: str
+    method: str
+    order: Order
+    after: int = -1
+    """The ticks before it."""
+    patience: float = inf
+    """The ticks after which it is cancelled."""
+    is_detached: bool = False
+    """Whether the client goes on at once."""
+    reads: float = inf
+    """The items after which a consumer leaves."""
+    read_ticks: int = -1
+    inner: Request | None = None
+    """What a consumer does after its first item."""
+
+
+@attrs.frozen
+class Program:
+    route: str
+    """`ref`, `pool` or `per_key`."""
+    policy: str
+    limit: int
+    permits: int | None
+    on_crash: str
+    clients: list[list[Request]]
+    controls: list[tuple[int, str]]
+    """Each after a number of ticks: one of `CONTROLS`, or `crash_sibling`."""
+
+
+@attrs.define
+class Outcome:
+    """What the sender of a request saw. `issued` and `accepted` are positions in the `Journal`."""
+
+    request: Request
+    issued: int
+    accepted: int | None = None
+    result: object = "cancelled"
+    """A reply, an exception, or `cancelled`, `sent`, `left` or `ended`."""
+    items: list = attrs.Factory(list)
+
+
+def random_program(seed):
+    """Each program uses a few methods and a few kinds of trouble, so that those meet often."""
+    rng, numbers = random.Random(seed), count(1)
+    methods = rng.sample(METHODS, rng.choice((1, 2, 3, 4, len(METHODS))))
+    crashes, declines, cancels, effects = (rng.choice((0, 0, rate)) for rate in (0.12, 0.2, 0.4, 0.4))
+    permits = rng.choice((None, None, None, 2, 5))
+    # A call that waits for a permit which only its own end can free is the application's deadlock.
+    may_nest = permits is None
+    kinds = ["become", "timer", "slow_cleanup", *["ask_self"] * 2 * may_nest, *rng.choice(([], [], ["drain", "stop"]))]
+
+    def request(is_inner=False):
+        name = rng.choice(methods)
+        ending = "crash" if rng.random() < crashes else "return"
+        if rng.random() < declines:
+            ending = rng.choice(("decline", "decline_item")) if name in BATCHED else "decline"
+        effect = rng.choice(kinds) if rng.random() < effects else ""
+        order = Order(next(numbers), rng.choice((-1, 0, 0, 1, 2, 5)), rng.randrange(6), ending, effect)
+        how = "stream" if name in AHEAD else rng.choice(("tell", "send", "ask", "ask"))
+        has_inner = how == "stream" and may_nest and not is_inner and rng.random() < 0.15
+        return Request(
+            how,
+            name,
+            order,
+            after=rng.choice((-1, -1, -1, 0, 0, 1, 3)),
+            patience=rng.choice((0, 0.5, 1, 2, 4, 8)) if rng.random() < cancels else inf,
+            is_detached=rng.random() < 0.6,
+            reads=rng.choice((inf, inf, inf, 0, 1, 2)),
+            read_ticks=rng.choice((-1, -1, 0, 2)),
+            inner=request(is_inner=True) if has_inner else None,
+        )
+
+    controls = [*["crash_sibling"] * rng.choice((0, 0, 1, 2)), *rng.sample(CONTROLS, rng.choice((0, 0, 1, 2)))]
+    return Program(
+        route=rng.choice(("ref", "ref", "ref", "pool", "per_key")),
+        policy=rng.choice(POLICIES),
+        limit=rng.choice((1, 2, 3, 100)),
+        permits=permits,
+        on_crash=rng.choice(("restart", "resume")),
+        clients=[[request() for _ in range(rng.randint(1, 10))] for _ in range(rng.randint(1, 3))],
+        controls=[(rng.choice((0, 1, 2, 4, 8)), each) for each in controls],
+    )
+
+
+def order_of(message):
+    """Return the `Order` in a message, if it has one."""
+    return getattr(message, "order", None)
+
+
+class Sibling(Actor):
+    @method
+    def crash(self) -> None:
+        raise Crash
+
+
+class Execution:
+    """One run of a program. The clients are outside the system's block, so that they see its shutdown."""
+
+    def __init__(self, program):
+        self.program = program
+        self.journal = Journal()
+        self.outcomes = {}
+        self.budget = None if program.permits is None else Budget.root("permits", count=program.permits)
+        self.system = self.target = self.sibling = None
+        self.idle_at = None
+        """The position at which `wait_idle` has returned."""
+        self.hung = None
+        """The state of the system, if the program has not ended in time."""
+
+    async def run(self, within):
+        finished = trio.Event()
+        async with trio.open_nursery() as nursery:
+            await nursery.start(self.serve, finished, within)
+            with trio.move_on_after(within) as patience:
+                async with trio.open_nursery() as clients:
+                    for requests in self.program.clients:
+                        clients.start_soon(self.client, requests, clients)
+                    for ticks, control in self.program.controls:
+                        clients.start_soon(self.control, ticks, control)
+                if not self.system.stopping.is_set():
+                    await self.system.wait_idle()
+                    self.idle_at = self.journal.now()
+            if patience.cancelled_caught:
+                self.hung = str(self.system.dump())
+            finished.set()
+
+    async def serve(self, finished, within, task_status):
+        async with open_system(shutdown_within=within, seed=0) as self.system:
+            await self.spawn()
+            task_status.started()
+            await finished.wait()
+
+    def mailbox(self):
+        policy = self.program.policy
+        if policy == "coalesce":
+            policy = coalesce(lambda message: order_of(message).number % 7)
+        elif policy == "drop_stale":
+            policy = drop_stale(3 * TICK)
+        return Mailbox(limit=self.program.limit, policy=policy, budget=self.budget)
+
+    async def spawn(self):
+        system, route, mailbox = self.system, self.program.route, self.mailbox()
+        settings = {"max_restarts": 1000, "on": {Crash: self.program.on_crash}}
+        if route == "pool":
+            strategy = one_for_all(**settings)
+            self.target = await system.pool(Worker, self.journal, size=2, strategy=strategy, mailbox=mailbox)
+        elif route == "per_key":
+            strategy = one_for_one(**settings)
+            self.target = await system.per_key(
+                Worker, self.journal, idle_timeout=2 * TICK, strategy=strategy, mailbox=mailbox
+            )
+        else:
+            children = Child(Sibling, name="sibling"), Child(Worker, self.journal, name="worker", mailbox=mailbox)
+            supervision = await system.supervise(one_for_all(**settings), *children)
+            self.sibling, self.target = supervision.child("sibling", Sibling), supervision.child("worker", Worker)
+
+    def recipient(self, request):
+        if self.program.route != "per_key":
+            return self.target
+        key = request.order.number % 2
+        return SimpleNamespace(**{request.how: partial(getattr(self.target, request.how), key)})
+
+    async def control(self, ticks, control):
+        await pause(ticks)
+        if control == "crash_sibling":
+            if self.sibling is not None:
+                self.sibling.tell(Sibling.crash())
+        elif control.endswith("_system"):
+            getattr(self.system, control.removesuffix("_system"))()
+        elif self.program.route == "per_key":
+            with suppress(ActorError):
+                await (self.target.drain if control == "drain" else self.target.stop)(0)
+        else:
+            await getattr(self.target, control)()
+
+    async def client(self, requests, nursery):
+        for request in requests:
+            await pause(request.after)
+            if request.is_detached and request.how != "tell":
+                nursery.start_soon(self.perform, request)
+            else:
+                await self.perform(request)
+
+    async def perform(self, request):
+        outcome = self.outcomes[request.order.number] = Outcome(request, self.journal.now())
+        message = getattr(Worker, request.method)(request.order)
+        call = getattr(self.recipient(request), request.how)
+        try:
+            if request.how == "ask" and request.order.number % 2 and 0 < request.patience < inf:
+                outcome.result = await call(message, timeout=request.patience * TICK)
+                return
+            with trio.move_on_after(request.patience * TICK):
+                if request.how == "ask":
+                    outcome.result = await call(message)
+                elif request.how == "stream":
+                    outcome.result = await self.read(call(message), outcome)
+                else:
+                    if request.how == "send":
+                        await call(message)
+                    else:
+                        call(message)
+                    outcome.accepted, outcome.result = self.journal.now(), "sent"
+        except trio.TooSlowError:
+            pass
+        except (ActorError, Declined) as error:
+            outcome.result = error
+
+    async def read(self, stream, outcome):
+        request = outcome.request
+        async with stream as items:
+            outcome.accepted = self.journal.now()
+            while len(outcome.items) < request.reads:
+                if (item := await anext(items, None)) is None:
+                    return "ended"
+                outcome.items.append(item)
+                if request.inner is not None and len(outcome.items) == 1:
+                    await self.perform(request.inner)
+                await pause(request.read_ticks)
+        return "left"
