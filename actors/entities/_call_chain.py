@@ -4,11 +4,17 @@ Actor asks carry nothing for this. Each one knows its sender, so the chain is fo
 entity.
 """
 
-from trio.lowlevel import current_task, in_trio_task
+from collections.abc import Iterable
 
-from actors._model.core._current import current_cell
+from trio.lowlevel import Task, current_task, in_trio_task
+
+from actors._model.core._current import call_of, current_cell
 from actors._model.core._deadlock import must_await
+lazy from actors._model.core._calls._call import RunningCall
+lazy from actors._model.core._calls._stream_ask import StreamAsk
 lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._reply import Ask
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._runtime._activation import Activation, EntityActor
 
@@ -21,14 +27,34 @@ def calling_turn() -> Activation | None:
 
 def waiting_turn(asker: Cell) -> Activation | None:
     """Return the entity whose turn waits for the current task of `asker`, directly or through the asks of actors."""
-    cell = asker
-    while not isinstance(cell.target, EntityActor):  # The wait-for graph has no cycles, so this ends.
-        ask = None if cell.current is None else cell.current[2]
+    if isinstance(asker.target, EntityActor):
+        return asker.target.activation
+    if not asker.is_handling:
+        return None
+    call = call_of(asker)
+    items = _held_up_by_task(asker, current_task(), () if call is None else (call,))
+    while items:  # Each ask is older than the one that has led to it, so this ends.
+        ask = items.pop()[2]
         if ask is None or ask.done or ask.abandoned or (sender := ask.sender) is None:
-            return None
-        if cell is asker and not must_await(cell, current_task()):
-            return None
-        if not isinstance(sender.target, EntityActor) and (sender.waits is None or ask not in sender.waits.asks):
-            return None  # A background task made the ask.
-        cell = sender
-    return cell.target.activation
+            continue
+        if isinstance(sender.target, EntityActor):
+            return sender.target.activation
+        items += _held_up_by_ask(sender, ask)
+    return None
+
+
+def _held_up_by_task(cell: Cell, task: Task, calls: Iterable[RunningCall]) -> list[MessageEnvelope]:
+    """Return the messages that `cell` cannot answer while `task` is blocked, in its loop or in one of `calls`."""
+    if (call := next((each for each in calls if each.encloses(task)), None)) is not None:
+        return list(call.items)
+    return [cell.current] if cell.current is not None and must_await(cell, task) else []
+
+
+def _held_up_by_ask(sender: Cell, ask: Ask) -> list[MessageEnvelope]:
+    """Return the messages that `sender` cannot answer before its `ask` ends. None, if a background task has made it."""
+    calls = () if sender.calls is None else sender.calls.running
+    if ask.takes_items and isinstance(ask, StreamAsk):  # Its consumer is blocked only while it waits for an item.
+        return _held_up_by_task(sender, ask.reader.task, calls) if isinstance(ask.reader.task, Task) else []
+    if sender.task is not None and sender.waits is not None and ask in sender.waits.asks:
+        return _held_up_by_task(sender, sender.task, calls)
+    return [item for call in calls if call.waits is not None and ask in call.waits.asks for item in call.items]

@@ -7,6 +7,7 @@ Invariants:
 - An orphan counts toward `max_connections` for one `idle_timeout` at most. It must count at first, or clients that
   connect and reset could start any number of handlers.
 - It is killed one `idle_timeout` after that, but never while that could cancel the running handler of another actor.
+  A stream is exempt, because it may be endless, and its handler must expect its consumer to leave.
 """
 
 from collections.abc import Callable
@@ -47,7 +48,9 @@ class Orphan:
     def _kill(self) -> None:
         self._timer = None
         actors = self._actor.subtree()
-        asks = [ask for actor in actors if actor.waits is not None for ask in actor.waits.asks]
+        calls = [call for actor in actors if actor.calls is not None for call in actor.calls.running]
+        waits = [*(actor.waits for actor in actors), *(call.waits for call in calls)]
+        asks = [ask for each in waits if each is not None for ask in each.asks if not ask.takes_items]
         if any(_may_be_running(ask) for ask in asks if ask.cell not in actors):
             self._timer = self._actor.system.timers.call_after(RECHECK_DELAY, self._kill)
         else:
@@ -58,5 +61,6 @@ def _may_be_running(ask: Ask) -> bool:
     """Return whether a handler may be running for `ask`. That cannot be ruled out in another process."""
     target = ask.cell
     is_current = target.current is not None and target.current[2] is ask
+    is_call = target.calls is not None and ask in target.calls.by_ask
     is_forwarded = target.deferred is not None and ask in target.deferred.forwarded
-    return is_current or is_forwarded or target.local_actor is not target
+    return is_current or is_call or is_forwarded or target.local_actor is not target

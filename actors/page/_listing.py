@@ -23,7 +23,7 @@ MAX_LIMIT: Final = 10_000
 """Maximum actors per response."""
 
 SORT_KEYS: Final[dict[str, Callable[[Cell], float]]] = {
-    "queued": lambda cell: cell.mailbox.depth,
+    "queued": lambda cell: cell.mailbox.queued,
     "handled": lambda cell: cell.handled,
     "age": lambda cell: cell.age,
     "restarts": restarts_of,
@@ -89,7 +89,7 @@ async def select(tree: FlatTree, query: TreeQuery, presenter: Presenter, rates: 
 def _activity(cell: Cell, position: int, rates: Rates | None) -> float:
     """An actor that is stuck in a message has no rate, but comes before the idle ones."""
     rate = 0.0 if rates is None else rates.of_actors[position]
-    return rate or (sys.float_info.min if cell.current is not None or cell.activities else 0.0)
+    return rate or (sys.float_info.min if cell.is_handling or cell.activities else 0.0)
 
 
 async def find_matching(tree: FlatTree, under: str, wanted: str) -> list[int]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 import trio
 
 from actors._model.core._inspection import cells_of, dump_actor, restarts_of
-from actors._model.mailbox._envelopes import SystemEnvelope
+from actors._model.mailbox._envelopes import NO_ITEM, SystemEnvelope
 from lifecycle._util._struct import Struct
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.telemetry._dump import ActorDump
@@ -118,7 +118,7 @@ def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     state = dump_actor(cell, cell.group.level - cell.system.group.level, path_of(cell))
     links, box, parent = cell.links, cell.mailbox, cell.namespace.cell
     crash = None if cell.recovery is None else cell.recovery.crash
-    sender = None if cell.current is None else cell.current[1]
+    _, sender, _ = next(iter(cell.handling()), NO_ITEM)
     children = [] if cell.child_group is None else cells_of(cell.child_group)[::-1]
     restart = None if cell.supervisor is None else cell.supervisor.restart_of(cell)
     return Detail(
@@ -161,9 +161,9 @@ def _paths(cells: Iterable[Cell], path_of: Callable[[Cell], str]) -> tuple[str, 
 
 def _queued_classes(cell: Cell) -> dict[str, int]:
     box, found = cell.mailbox, Counter[str]()
-    items = islice(chain(box.control, box.data), MAX_COUNTED)
+    items = islice(chain(box.control, *(part.data for part in box.parts)), MAX_COUNTED)
     for kind, count in Counter(None if isinstance(item, SystemEnvelope) else type(item[0]) for item in items).items():
         found["(notice)" if kind is None else str(public(kind.__qualname__))] += count
-    if (rest := len(box.control) + len(box.data) - MAX_COUNTED) > 0:
+    if (rest := box.queued - MAX_COUNTED) > 0:
         found["(not counted)"] = rest
     return found

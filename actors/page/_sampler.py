@@ -53,7 +53,7 @@ class TrackedActor:
         """Take a sample."""
         elapsed, handled = now - self._at, self.cell.handled
         if elapsed > 0:
-            self.history.add((now, round((handled - self._handled) / elapsed, 1), self.cell.mailbox.depth))
+            self.history.add((now, round((handled - self._handled) / elapsed, 1), self.cell.mailbox.queued))
             self._at, self._handled = now, handled
 
 
@@ -142,7 +142,7 @@ class TreeSampler:
             handled += [cell.handled for cell in tree.cells[start : start + BATCH_SIZE]]
             # Most mailboxes are empty, and skipping their len() calls saves most of the time.
             queued += [
-                len(box.data) + len(box.control) if box.data or box.control else 0
+                box.queued if box.data or box.control or box.methods else 0
                 for box in tree.boxes[start : start + BATCH_SIZE]
             ]
             if timer.expired:

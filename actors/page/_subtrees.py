@@ -50,7 +50,7 @@ async def _add_up(sample: TreeSample, start: int, end: int) -> SubtreeSums:
             await timer.yield_now()
         for cell in cells[first : min(first + BATCH_SIZE, end)]:
             states.add(state := _state(cell))
-            queued += cell.mailbox.depth
+            queued += cell.mailbox.queued
             if state == "running" and cell.age > age:
                 oldest, age = cell, cell.age
             if cell.recovery is not None:
@@ -76,4 +76,4 @@ def _state(cell: Cell) -> str:
         return "restarting" if awaits_replacement(cell) else cell.state
     if cell.system.is_worker_paused_.get(cell):
         return "paused"
-    return "running" if cell.current is not None or cell.activities else "idle"
+    return "running" if cell.is_handling or cell.activities else "idle"

@@ -6,7 +6,7 @@ A `FaultPlan` chooses the faults, and an `Injector` applies them by wrapping an 
 import functools
 import random
 import types
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from datetime import timedelta
 from typing import Any, Literal, Self, cast, final
 
@@ -15,12 +15,17 @@ import trio
 
 from actors import Actor, Inbox, InvalidSetting, Lagged, MessageDropped, NotABody, Supervisor, Terminated
 from actors._model.core._body import takes_inbox
+from actors._model.core._current import call_of
 from actors._model.core._deferred import deferred_of, sender_of
-from actors._model.core._handlers import HandlerTable
+from actors._model.core._execution import execution_of
+from actors._model.core._handlers import CallHandler, HandlerTable
+from actors._model.mailbox._envelopes import uncharge
 from lifecycle._util._callables import resolved
 from lifecycle._util._durations import to_seconds
 from lifecycle._util._error_observers import report_outage
+lazy from actors._model.core._calls._call import RunningCall
 lazy from actors._model.core._cell import Cell
+lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
 from ._errors import InjectedCrash
 
@@ -56,7 +61,10 @@ class FaultPlan:
       nonzero probability disables inline dispatch.
     - *drop*: skips the handler. A tell becomes a dead letter ("displaced"), and an ask raises `MessageDropped`.
     - *duplicate*: appends a copy to the mailbox, if there is space, as a tell from the same sender. The copy gets no
-      further faults.
+      further faults. A stream cannot be told, so it is never duplicated.
+
+    Each message of a batch draws its own fault, and a crash or a delay affects the whole batch. A delayed concurrent
+    call holds up only its slot. A stream that crashes after its handler does so after its last item.
 
     Each actor path has its own random stream, so a seed gives an actor the same faults regardless of other actors.
     `only` restricts faults to the given message classes; `Terminated` and `Lagged` are always exempt. `limit` caps the
@@ -116,7 +124,7 @@ class FaultPlan:
         if not isinstance(message, self._only) or (self._limit is not None and len(self._log) >= self._limit):
             return None
         kind = self._kind(draw)
-        if kind is None:
+        if kind is None or (kind == "duplicate" and execution_of(type(message)).streams):
             return None
         seconds = share * self._longest if kind == "delay" else 0.0
         fault = Fault(kind, path, number, message, seconds, after and kind == "crash")
@@ -206,13 +214,17 @@ class Injector:
     def table(self, table: HandlerTable) -> HandlerTable:
         """Return a handler table that injects faults."""
         plain: dict[type[object], Any] = {}
-        awaiting = {cls: self._wrap_async(handler) for cls, handler in table.async_handlers.items()}
+        calls = {execution: self._wrap_call(handler) for execution, handler in table.calls.items()}
+        awaiting = {
+            cls: handler if execution_of(cls) in calls else self._wrap_async(handler)
+            for cls, handler in table.async_handlers.items()
+        }
         for cls, handler in table.sync_handlers.items():
             if self._plan.odds["delay"]:
                 awaiting[cls] = self._wrap_async(handler)
             else:
                 plain[cls] = self._wrap_sync(handler)
-        return HandlerTable(plain, awaiting)
+        return attrs.evolve(table, sync_handlers=plain, async_handlers=awaiting, calls=calls, adopted={*table.adopted})
 
     def inbox(self, inbox: Inbox[Any]) -> Inbox[Any]:
         """Return an inbox proxy that injects faults."""
@@ -249,12 +261,51 @@ class Injector:
 
         return faulty
 
+    def _wrap_call(self, handler: CallHandler) -> CallHandler:
+        execution = handler.execution
+
+        @trio.lowlevel.disable_ki_protection
+        async def faulty(actor: Actor[Any], _: object) -> Any:
+            call = call_of(actor.context.cell_)
+            assert call is not None
+            messages, crash = await self._apply_before_call(call)
+            if not messages:
+                return _no_items() if execution.streams else None
+            answer = await resolved(handler.call(actor, messages if execution.batch_size else messages[0]))
+            if execution.streams and crash is not None and isinstance(answer, types.AsyncGeneratorType):
+                return _crash_after_items(cast("AsyncGenerator[object]", answer), crash)
+            crash_after(crash)
+            return answer
+
+        return CallHandler(faulty, execution, handler.raises, handler.is_shielded)
+
+    async def _apply_before_call(self, call: RunningCall) -> tuple[list[object], Fault | None]:
+        """Apply the faults that precede the method of `call`. Return its messages, and a crash that must follow it."""
+        cell, messages, crash, delays = call.cell, list[object](), None, list[float]()
+        for item in list(call.items):
+            fault = self.decide(cell, item[0])
+            if fault is not None and fault.kind == "drop":
+                _drop_from_call(call, item)
+                continue
+            messages.append(item[0])
+            if fault is None:
+                continue
+            if fault.kind == "duplicate":
+                self._duplicate(cell, item)
+            else:
+                self.apply_before_handler(cell, fault)
+                crash = fault if fault.kind == "crash" else crash
+                delays += [fault.seconds] if fault.kind == "delay" else []
+        if delays:
+            await trio.sleep(sum(delays))
+        return messages, crash
+
     def apply_before_handler(self, cell: Cell, fault: Fault) -> bool:
         """Apply the part of `fault` that precedes the handler. Return True if the handler must be skipped."""
         if fault.kind == "crash" and not fault.after:
             raise InjectedCrash(fault.path, fault.message, fault.number)
         if fault.kind == "duplicate":
-            self._duplicate(cell, fault.message)
+            self._duplicate(cell, cell.current or (fault.message, None, None))
         elif fault.kind == "delay":
             report_outage(trio.TooSlowError)
         elif fault.kind == "drop":
@@ -263,10 +314,9 @@ class Injector:
             return True
         return False
 
-    def _duplicate(self, cell: Cell, message: object) -> None:
-        item = cell.current
-        sender = sender_of(item) if item is not None else None
-        if cell.mailbox.offer_quietly((message, sender, None)):
+    def _duplicate(self, cell: Cell, item: MessageEnvelope) -> None:
+        message = item[0]
+        if cell.mailbox.offer_quietly((message, sender_of(item), None)):
             self._copies.setdefault(id(message), []).append(message)
 
 
@@ -284,6 +334,39 @@ def _drop(cell: Cell, message: object) -> None:
     if ask is None and later.abandoned:  # sent with tell or send
         cell.dead_letter(message, sender, "displaced")
     later.fail(MessageDropped(cell.path, "fault plan"))
+
+
+def _drop_from_call(call: RunningCall, item: MessageEnvelope) -> None:
+    report_outage(MessageDropped, trio.TooSlowError)
+    if call.execution.batch_size:  # The others get the batch's results, or its exception.
+        call.add([each for each in call.take_items() if each is not item])
+        uncharge(item)
+    message, sender, ask = item
+    if ask is None:
+        call.cell.dead_letter(message, sender, "displaced")
+    else:
+        ask.fail(MessageDropped(call.cell.path, "fault plan"))
+
+
+async def _no_items() -> AsyncGenerator[object]:
+    for item in list[object]():
+        yield item
+
+
+async def _crash_after_items(items: AsyncGenerator[object], crash: Fault) -> AsyncGenerator[object]:
+    step = anext(items)
+    while True:
+        try:
+            item = await step
+        except StopAsyncIteration:
+            break
+        try:
+            yield item
+        except BaseException as raised:  # noqa: ASYNC103 (it may be the cancellation of a scope in the generator)
+            step = items.athrow(raised)
+        else:
+            step = anext(items)
+    crash_after(crash)
 
 
 @final

@@ -1,12 +1,13 @@
 """A cycle of asks through entities and actors raises `AskCycle` at once, and nothing else does."""
 
+from collections.abc import AsyncIterator
 from functools import partial
 
 import attrs
 import pytest
 import trio
 
-from actors import Actor, AskCycle, Request, handles
+from actors import Actor, AskCycle, Request, batched, handles, method
 from actors.entities import Entity
 
 from ._journal import in_order
@@ -127,6 +128,51 @@ async def test_background_task_of_an_asked_actor_may_ask_the_entity(autojump_clo
 
 async def test_ask_through_an_actor_may_exceed_max_active(autojump_clock, network):
     assert await network(lambda refs: refs["A"].ask(Visit(("x", "B")), timeout=1), max_active=1) == "arrived"
+
+
+class Caller(Actor):
+    """Visits a route in each kind of call."""
+
+    def __init__(self, refs):
+        self.refs = refs
+
+    @method(concurrent=2)
+    async def overlap(self, msg: Visit) -> str:
+        return await visit(self.refs, msg)
+
+    @batched(2)
+    async def batch(self, msgs: list[Visit]) -> list[str]:
+        return [await visit(self.refs, msg) for msg in msgs]
+
+    @method(concurrent=2)
+    async def follow(self, msg: Visit) -> AsyncIterator[str]:
+        yield await visit(self.refs, msg)
+
+
+@attrs.frozen
+class Through:
+    """Makes one method of a `Caller` a stop of a route."""
+
+    ref: object
+    kind: str
+
+    async def ask(self, msg):
+        if self.kind != "follow":
+            return await self.ref.ask(getattr(Caller, self.kind)(msg))
+        async with self.ref.stream(Caller.follow(msg)) as items:
+            return await anext(items)
+
+
+@pytest.mark.parametrize("kind", ["overlap", "batch", "follow"])
+@pytest.mark.parametrize("route", ["c", "c x", "x c", "c d"])
+async def test_a_turn_waits_through_a_call(autojump_clock, serve, network, kind, route):
+    async def test(refs):
+        refs.update({name: Through(await serve.system.spawn(Caller, refs), kind) for name in "cd"})
+        return [await refs["A"].ask(Visit((*route.split(), end)), timeout=1) for end in "BA"]
+
+    beyond_max_active, cycle = await network(test, max_active=1)
+    assert beyond_max_active == "arrived"
+    assert "Stop['A']" in cycle
 
 
 def test_the_advice_fits_the_members_of_the_cycle():

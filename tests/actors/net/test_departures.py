@@ -1,5 +1,7 @@
 """A client that leaves during a request keeps its place in `max_connections` only for a limited time."""
 
+from collections.abc import AsyncIterator
+
 import pytest
 import trio
 import trio.testing
@@ -26,11 +28,23 @@ class Hub(Actor[Call["Hub"]]):
         await trio.sleep(100.5)
         self.finished += 1
 
+    @method(concurrent=2)
+    async def overlap(self) -> None:
+        await self.work()
+
+    @method(concurrent=2)
+    async def subscribe(self) -> AsyncIterator[bytes]:
+        yield await trio.sleep_forever()
+
 
 class Waiting(Echo):
     def __init__(self, refs, hub):
         super().__init__(refs)
         self.hub = hub
+
+    @method(concurrent=2)
+    async def relay(self) -> None:
+        await self.hub.ask(Hub.work())
 
     async def received(self, line):
         match line.split():
@@ -40,6 +54,13 @@ class Waiting(Echo):
                 await self.write(await self.hub.ask(Hub.poll()))
             case [b"work"]:
                 await self.hub.ask(Hub.work())
+            case [b"overlap"]:
+                await self.hub.ask(Hub.overlap())
+            case [b"relay"]:
+                await self.context.ref.send(Waiting.relay())
+            case [b"subscribe"]:
+                async with self.hub.stream(Hub.subscribe()) as items:
+                    await anext(items)
             case [b"hang"]:
                 await trio.sleep_forever()
             case [b"follow"]:
@@ -63,7 +84,7 @@ async def start(system, connection=Waiting, on=(), idle_timeout=10):
 
 
 @pytest.mark.parametrize("pipelined", [0, 10, 100_000])
-@pytest.mark.parametrize("line", [b"stash", b"poll", b"hang", b"follow", b"check"])
+@pytest.mark.parametrize("line", [b"stash", b"poll", b"hang", b"follow", b"check", b"subscribe"])
 async def test_departed_client_frees_its_place_and_its_actor_ends(autojump_clock, caplog, line, pipelined):
     async with open_test_system() as system:
         server, refs, _ = await start(system)
@@ -88,6 +109,16 @@ async def test_departed_client_frees_its_place_without_cancelling_the_handler_of
     await trio.sleep(10.1)
     await assert_served(connect(server))
     assert ((await refs[0].wait_stopped()).kind, hub.finished) == ("stopped", 1)
+
+
+@pytest.mark.parametrize("line", [b"overlap", b"relay"])
+async def test_departed_client_cancels_no_handler_of_a_hub_through_a_concurrent_call(system, line):
+    server, refs, hub = await start(system)
+    await (client := connect(server)).send_all(line + b"\n")
+    await trio.sleep(0.05)
+    await client.aclose()
+    await refs[0].wait_stopped()
+    assert hub.finished == 1
 
 
 async def test_departed_client_does_not_cancel_the_handler_of_a_pool_member(system):

@@ -91,6 +91,10 @@ class Slots(MethodQueues):
         """Return whether a method has a slot that no task has taken."""
         return (method := self._methods.get(execution)) is None or method.active < execution.concurrent
 
+    def is_idle(self, task: Task) -> bool:
+        """Return whether `task` is one of the tasks, and waits for a further call."""
+        return any(method.is_idle(task) for method in self._methods.values())
+
     # -- called by the message loop
 
     def add(self, execution: Execution, item: MessageEnvelope) -> bool:
@@ -407,6 +411,9 @@ class _MethodSlots:
         if items:
             self._fill()
         return items
+
+    def is_idle(self, task: Task) -> bool:
+        return task in self._idle
 
     def end_linger(self) -> None:
         """Make a task that waits for the rest of a batch check again whether it may."""

@@ -23,6 +23,7 @@ from actors._model.core._execution import execution_of
 from actors._model.core._internals import queue_of
 from actors._model.core._open_scopes import uncancelled_task
 from actors._model.core._raises import declared_for, log_unreceived
+from lifecycle._util._error_observers import report_received
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.stopping._intake import Intake
 lazy from actors.aio._streams import enter_from_asyncio, next_on_asyncio
@@ -265,6 +266,7 @@ class Stream[T]:
         """Return the next item or raise the end, after `wait_`. This is safe in any thread."""
         ask = self.open_ask_()
         if not ask.items:
+            report_received(ask.error, ask.sender)
             ask.result()
             raise StopAsyncIteration
         value: T

@@ -121,8 +121,8 @@ class StreamAsk(Ask):
             self._end()
 
     def fail(self, error: BaseException) -> None:
-        if not self.done:
-            super().fail(error)
+        if not self.done:  # Unlike an asker, the consumer may leave before it gets the error; see `Stream.take_`.
+            self.done, self.error = True, error
             self._end()
 
     def _end(self) -> None:
