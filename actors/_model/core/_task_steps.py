@@ -221,7 +221,7 @@ class EmptyRounds:
         if len(runnable) != 1 or runnable[0] is not task:
             return False
         sent = task._next_send
-        if sent is not RESUME and not (type(sent) is outcome.Value and sent.value is None):  # Trio has taken its step.
+        if sent is not RESUME and getattr(sent, "value", task) is not None:  # Trio itself sends it `Value(None)`.
             return False
         runnable.pop()
         if not self.skip():

@@ -215,7 +215,7 @@ class Timers:
             self._scope.deadline = self._until = min(self._queue.next_due(), self.asks.next_due)
 
     def start(
-        self, cell: Cell, to: Cell, message: Any, delay: float | timedelta, repetition: Repetition | None = None
+        self, cell: Cell, to: Cell, message: object, delay: float | timedelta, repetition: Repetition | None = None
     ) -> Timer:
         """Start a timer owned by `cell`. Raise `InvalidSetting`, `ActorStopped`, or `ActorError` at the limit."""
         cell.check_thread()

@@ -253,15 +253,14 @@ class MethodQueues:
     def take(self) -> MessageEnvelope | None:
         """Dequeue the next message that need not wait for calls. After an exclusive one, call `pass_barrier`."""
         while (item := self.box.take()) is not None:
-            if type(item) is SystemEnvelope:
-                if item.about is None or not any(queue.holds_notice(item) for queue in self.all):
-                    return item
-            elif not self._hold(item):
+            if not self.set_aside(item):
                 return item
         return None
 
-    def _hold(self, item: MessageEnvelope) -> bool:
-        """Keep a message that must wait at or behind a barrier, and return whether it must."""
+    def set_aside(self, item: MessageEnvelope) -> bool:
+        """Keep a message from the mailbox if it must wait for calls, and return whether it must."""
+        if type(item) is SystemEnvelope:
+            return item.about is not None and any(queue.holds_notice(item) for queue in self.all)
         is_exclusive = execution_of(type(item[0])).exclusive
         if item is self._released:
             self._released = None

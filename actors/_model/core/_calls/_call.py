@@ -3,6 +3,7 @@
 Invariant: However a call ends, each of its messages gets exactly one reply, error or dead letter.
 """
 
+import logging
 from collections.abc import Collection, Mapping, Set
 from contextlib import ExitStack
 from typing import Any, Final, final
@@ -14,7 +15,7 @@ from actors._errors import ActorCrashed, ActorStopped, combine_failures
 from actors._model.core._current import CURRENT_CALL
 from actors._model.core._open_scopes import INNERMOST_SCOPE, close_open_scopes, handler_of
 from actors._model.core._raises import declared_errors, log_unreceived
-from actors._model.core._recovery import note_failed_handler
+from actors._model.core._recovery import note_failed_handler, work_interrupted
 from actors._model.core._reply import FAILED_BY_HANDLER
 from actors._model.mailbox._envelopes import is_abandoned, uncharge
 from lifecycle._tasks._stack import task_stack
@@ -121,7 +122,7 @@ class RunningCall:
             elif (ask := self._take_handled()[0][2]) is not None and not ask.done:
                 ask.settle(result)
         except BaseException as raised:  # noqa: ASYNC103 (what is no failure is raised again)
-            if isinstance(raised, trio.Cancelled | BaseExceptionGroup):
+            if issubclass(type(raised), trio.Cancelled | BaseExceptionGroup):
                 cell.system.count_interrupted_(cell, raised)
             failure, rest = split_failure(raised)
             if failure is None:
@@ -178,7 +179,11 @@ class RunningCall:
         return items
 
     def _reply_to_batch(self, results: Any) -> None:
-        values = [None] * len(self.items) if results is None else list(results) if _is_sequence(results) else None
+        values: list[object] | None = None
+        if results is None:
+            values = [None] * len(self.items)
+        elif _is_sequence(results):
+            values = list(results)
         if values is None or len(values) != len(self.items):
             got = type(results).__qualname__ + ("" if values is None else f" of {len(values)}")
             raise TypeError(
@@ -198,13 +203,16 @@ class RunningCall:
             received = [self._fail_as_declared(item, errors[0]) for item in self._take_handled()]
             for error in errors[1:] if any(received) else errors:
                 log_unreceived(cell, self.kind, error)
-        elif not all(isinstance(each, ActorStopped) and each.is_from_(cell) for each in leaves(failure)):
+        elif all(isinstance(each, ActorStopped) and each.is_from_(cell) for each in leaves(failure)):
+            work_interrupted(cell)  # A crash would also cancel the other calls, and lose the messages of a drain.
+            text = "is stopping, so %s could not send to it, and has not finished"
+            cell.system.log_(cell, logging.ERROR, text, self.label(), error=failure)
+        else:
             report_caught(failure, cell.path, cell.system)
             note_failed_handler(cell)
             cell.system.count_reported_crash_(cell, failure, handling=self.kind)
             self._calls.crashed_in = self._calls.crashed_in or self.kind
             cell.child_failed([failure])
-        # Otherwise a stop has discarded the call's request to its own actor, which interrupts it but is no crash.
 
     def _fail_as_declared(self, item: MessageEnvelope, error: BaseException) -> bool:
         """Like `_fail`, but a told item of a batch is lost, because another item may have been the bad one."""

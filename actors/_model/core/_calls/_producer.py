@@ -5,10 +5,10 @@ for the item after it. Without `ahead=`, each item is marked. With it, only the 
 and the producer waits while two marks are open. A proxy or a link only passes marks on, so it needs no buffer or count.
 """
 
+import inspect
 from collections.abc import AsyncGenerator, AsyncIterable, Callable
 from contextlib import suppress
 from math import inf
-from types import AsyncGeneratorType
 from typing import Any, Final, final
 
 import trio
@@ -76,9 +76,8 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
     message, _, ask = call.items[0]
     if ask is None or not ask.takes_items:
         raise not_streamed(type(message))
-    items = await resolved(handler(actor, message))
-    if type(items) is not AsyncGeneratorType:
-        items = _as_generator(call, items)
+    returned = await resolved(handler(actor, message))
+    items: Any = returned if inspect.isasyncgen(returned) else _as_generator(call, returned)
     window = call.window = Window(call)
     task, slice_, wait = call.task, call.cell.system.slice, prepare_wait(window.abort_wait)
     step, is_first, innermost = anext(items), True, innermost_scope(task)

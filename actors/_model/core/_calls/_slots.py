@@ -6,16 +6,14 @@ Invariants:
 - The calls of a method begin in order. Trio runs tasks in any order, so a task takes its call from the queue itself.
 - No other handler begins before an earlier call that has a free slot. A batch is exempt, because it may linger.
 - Each call has its own copy of the actor's context variables.
-- While the `finally` of a cancelled stream runs, the actor takes only its own asks, so that the consumer's next message
-  sees its effect. While a restart waits for the calls, the actor takes only its own messages, which they may need.
+- A *pause* holds messages back, for the `finally` of a stream (see `_cleanups`) or while a restart waits for the calls.
+  The actor's own asks pass it, and before a restart all its own messages, because the calls may need them.
 
 Design: A task and a cancel scope each cost more than the rest of a call. So a slot's task stays for further calls, and
 keeps its scope until that is cancelled. The tasks are siblings of the actor's own. In a nursery around the message
 loop, they would be cancelled together with the handler of an abandoned ask.
 """
 
-import logging
-from math import inf
 from typing import Final, final
 
 import trio
@@ -25,7 +23,6 @@ lazy from trio.lowlevel import Task
 from actors._model.core._execution import execution_of
 from actors._model.core._waits import prepare_wait, wait_again
 from actors._model.mailbox._method_queues import MethodQueues
-from actors._model.stopping._policy import DEFAULT_TIMEOUT
 from lifecycle._util._fresh_context import ContextTemplate
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._execution import Execution
@@ -34,6 +31,7 @@ lazy from actors._model.mailbox._method_queues import MethodQueue
 
 from ._batches import ROUNDS, may_linger
 from ._call import RunningCall
+from ._cleanups import Cleanups
 lazy from ._actor_calls import ActorCalls
 
 MAX_IDLE_TASKS: Final = 128
@@ -45,7 +43,7 @@ class Slots(MethodQueues):
     """The concurrent methods of one incarnation."""
 
     __slots__ = (
-        "_closing", "_methods", "active", "calls", "cell", "context", "is_closed", "scopes", "subscriptions", "tasks",
+        "_cleanups", "_methods", "active", "calls", "cell", "context", "is_closed", "scopes", "subscriptions", "tasks",
         "unstarted",
     )  # fmt: skip
 
@@ -66,8 +64,7 @@ class Slots(MethodQueues):
         """The running concurrent streams."""
         self.is_closed = False
         self._methods: dict[Execution, _MethodSlots] = {}
-        self._closing: set[RunningCall] = set()
-        """The cancelled streams for which the actor pauses."""
+        self._cleanups = Cleanups(cell.mailbox)
         calls.slots = self
 
     @property
@@ -77,7 +74,7 @@ class Slots(MethodQueues):
     @property
     def has_finite_work(self) -> bool:
         """Whether something other than a concurrent stream is running, or is about to."""
-        return self.active > self.subscriptions or bool(self._closing)
+        return self.active > self.subscriptions or bool(self._cleanups)
 
     @property
     def may_start(self) -> bool:
@@ -136,10 +133,15 @@ class Slots(MethodQueues):
         if not self.is_paused:
             return MethodQueues.take(self)
         self._signal()
-        own = self.box.pop_control(self._passes_pause)
-        for item in reversed(own[1:]):
-            self.box.put_first(item)
-        return own[0] if own else None
+        if own := self.box.pop_control(self._passes_pause):
+            for item in reversed(own[1:]):
+                self.box.put_first(item)
+            return own[0]
+        while not self._holds_next_message and self.box.depth:
+            self._cleanups.count_next_message()
+            if (taken := self.box.take()) is not None and not self.set_aside(taken):
+                return taken
+        return None
 
     def on_exclusive(self) -> None:
         self._signal()
@@ -151,21 +153,24 @@ class Slots(MethodQueues):
     async def wait_before_message(self) -> bool:
         """Wait until the actor may take a message. Return whether it must call this again after that one."""
         self.pass_barrier()
-        until = self.cell.system.clock_() + DEFAULT_TIMEOUT if self._closing else inf
-        while self.unstarted or (self.is_paused and not any(map(self._passes_pause, self.box.control))):
-            with trio.move_on_at(until) as patience:
+        while self.unstarted or (self._holds_next_message and not any(map(self._passes_pause, self.box.control))):
+            with trio.move_on_at(self._cleanups.until) as patience:
                 await self.box.doze()
             if patience.cancelled_caught:
-                until = inf
-                self._stop_waiting_for_streams()
+                self._cleanups.give_up()
+                self.box.restore_fast_path()
         return self.is_paused
 
     # -- pauses
 
     @property
     def is_paused(self) -> bool:
-        """Whether the actor takes only its own messages."""
-        return bool(self._closing) or (self.cell.supervision == "halting" and self.active > 0)
+        """Whether messages may have to wait, for the cleanup of a stream or for a restart."""
+        return bool(self._cleanups) or (self.cell.supervision == "halting" and self.active > 0)
+
+    @property
+    def _holds_next_message(self) -> bool:
+        return (self.cell.halting and self.active > 0) or self._cleanups.holds_next_message
 
     @property
     def needs_offer(self) -> bool:
@@ -182,8 +187,8 @@ class Slots(MethodQueues):
         return MethodQueues.offer(self, item)
 
     def pause_for(self, call: RunningCall) -> None:
-        """Take no message of another sender until a cancelled stream has ended."""
-        self._closing.add(call)
+        """Make later messages wait until a cancelled stream has ended."""
+        self._cleanups.add(call)
         self._pause()
 
     def pause_for_restart(self) -> None:
@@ -202,21 +207,12 @@ class Slots(MethodQueues):
         self.box.fast_path_limit = 0
         self.box.wake()  # A parked loop would let an inline ask pass.
 
-    def _stop_waiting_for_streams(self) -> None:
-        """End a pause for the cleanup of streams, which may itself be waiting for one of the actor's messages."""
-        if self._closing and self.box.depth:
-            text = "takes messages again, although %s is still running %g s after its consumer has left"
-            self.cell.system.log_(self.cell, logging.WARNING, text, next(iter(self._closing)).label(), DEFAULT_TIMEOUT)
-        self._closing.clear()
-        self.box.restore_fast_path()
-
     # -- called by the tasks
 
     def stream_ended(self, call: RunningCall) -> None:
         """Count the end of a concurrent stream."""
         self.subscriptions -= 1
-        if call in self._closing:
-            self._closing.remove(call)
+        if self._cleanups.remove(call):
             self.box.restore_fast_path()
             self.box.end_doze()
 
@@ -249,7 +245,6 @@ class Slots(MethodQueues):
             with trio.CancelScope(shield=True):
                 while self.tasks:
                     await self.box.doze()
-        self._closing.clear()
         self.unload()
         self.box.methods = self.calls.slots = None
 

@@ -30,7 +30,7 @@ from lifecycle._util._callables import name_of
 lazy from actors._model.core._reply import DeferredReply
 
 from ._message_class import Call, derive, fields_of
-from ._options import batch_options, execution_for, item_field, method_options
+lazy from ._options import batch_options, execution_for, item_field, method_options
 
 A_contra = TypeVar("A_contra", contravariant=True)
 P = ParamSpec("P")

@@ -19,7 +19,7 @@ from lifecycle._util._callables import layers
 
 from ._decorator import Method, defined_in, methods_of
 from ._message_class import Call, is_optional
-from ._options import is_generator
+lazy from ._options import is_generator
 
 _PLAIN_DEFAULTS: Final = (int, float, str, bytes)
 """Equal values of these types are interchangeable, unlike `(1,)` and `(True,)`, or two mutable lists."""
@@ -58,7 +58,7 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
             setattr(cls, one.name, one.overridden_by(fn))
         # A mixin does not know the method that it will override, so each of the two has a message of its own.
         overrides = [each for each in defined if each.name == one.name]
-        _check_kind(cls, found, fn, original)
+        _check_kind(cls, _nearest_definition(cls, one.name), fn, original)
         is_batched = execution_of(one.message).batch_size > 0
         handler = _batch_handler_of(fn, original.fields[0].name) if is_batched else _handler_of(fn, original.fields)
         handlers.append(

@@ -27,8 +27,8 @@ from actors._model.core._reply import DeferredReply
 from lifecycle._util._annotation_reader import Annotation, annotate_class, evaluate
 from lifecycle._util._annotations import DEFINED_IN, alternatives, base_arguments, runtime_class, union_members
 
-from ._options import item_type
 lazy from ._decorator import methods_of
+lazy from ._options import item_type
 
 A_contra = TypeVar("A_contra", contravariant=True)
 

@@ -337,6 +337,22 @@ async def test_a_stopping_actor_still_takes_the_messages_that_its_calls_need(act
     assert done == list(range(finished))
 
 
+async def test_a_call_that_a_drain_refuses_more_work_is_reported_without_a_crash(actor_system, caplog):
+    class Crawler(Actor):
+        @method(concurrent=2)
+        async def visit(self, has_link: bool) -> None:
+            await trio.sleep(1 if has_link else 2)
+            if has_link:
+                await self.context.ref.send(Crawler.visit(False))
+
+    crawler = await actor_system.spawn(Crawler)
+    for has_link in True, False:
+        crawler.tell(Crawler.visit(has_link))
+    assert (await crawler.drain()).kind == "drained"
+    assert [each.message for each in actor_system.dead_letters.recent] == [Crawler.visit(True)]
+    assert "Crawler.visit could not send to it, and has not finished" in caplog.text
+
+
 async def test_a_shutdown_keeps_the_timer_that_calls_need(autojump_clock):
     async with open_system() as system:
         ref = await system.spawn(Limited, done := [])

@@ -264,6 +264,37 @@ async def test_the_cleanup_of_a_concurrent_stream_may_ask_its_own_actor(system):
     assert await hub.ask(Hub.size()) == 0
 
 
+async def test_messages_wait_only_for_the_cleanups_that_began_before_them(actor_system):
+    class Hub(Actor):
+        closed = 0
+
+        @method(concurrent=100)
+        async def join(self) -> AsyncIterator[None]:
+            try:
+                yield
+            finally:
+                with trio.CancelScope(shield=True):
+                    await trio.sleep(1)
+                self.closed += 1
+
+        @method
+        def count(self) -> int:
+            return self.closed
+
+    async def leave_after(number):
+        async with hub.stream(Hub.join()) as items:
+            await anext(items)
+            await trio.sleep(1 + number / 4)
+        left_at = trio.current_time()
+        assert await hub.ask(Hub.count()) > number
+        assert trio.current_time() - left_at == pytest.approx(1)
+
+    hub = await actor_system.spawn(Hub)
+    async with trio.open_nursery() as nursery:
+        for number in range(40):
+            nursery.start_soon(leave_after, number)
+
+
 async def test_a_cleanup_that_waits_for_a_message_holds_the_actor_for_at_most_five_seconds(actor_system, caplog):
     class Door(Actor):
         def __init__(self) -> None:
