@@ -88,7 +88,7 @@ def call_edges(cell: Cell, item: MessageEnvelope, before: float = inf) -> list[E
             if stream.has_begun
             or (stream.number < before and (execution.exclusive or (_is_held(ask) and not _is_held(stream))))
         ]
-        loop: list[Edge] = [(cell,)] if is_behind_barrier else []  # It runs the exclusive method.
+        loop: list[Edge] = [(cell,)] if will_be_held or _is_held(ask) else []  # It runs the exclusive method.
         return [*_concurrent_calls(calls), *earlier, *loop]
     return _slot_edges(calls, execution, before) if execution.concurrent else []
 
