@@ -11,11 +11,11 @@ import sys
 import trio
 
 import actors
-from actors import Actor, Call, Child, Exit, Mailbox, Ref, System, method, one_for_one
+from actors import Actor, Call, Child, Mailbox, Ref, System, batched, method, one_for_one
 
 LINES = ("1", "2", "oops", "3", "4", "5", "6", "7", "8", "9", "10")
 BATCH_SIZE = 3
-MAX_DELAY = 2.0
+MAX_DELAY = 0.5
 """Seconds that a row waits for its batch to fill."""
 
 
@@ -34,34 +34,18 @@ class Database:
 
 
 class Writer(Actor):
-    """Writes its rows when the batch is full, when a timer expires, and at the shutdown."""
-
     def __init__(self, database: Database) -> None:
         self.database = database
-        self.rows: list[int] = []
 
-    @method
-    async def add(self, row: int) -> None:
-        self.rows.append(row)
-        if len(self.rows) == 1:
-            self.timer = self.context.send_after(MAX_DELAY, Writer.write())
-        if len(self.rows) >= BATCH_SIZE:
-            await self.write()
-
-    async def stopping(self, reason: Exit) -> None:
-        await self.write()
-
-    @method
-    async def write(self) -> None:
-        """Retry instead of crashing, because a restart would discard the rows."""
-        while self.rows:
-            self.timer.cancel()
+    @batched(BATCH_SIZE, linger=MAX_DELAY)
+    async def add(self, rows: list[int]) -> None:
+        """Retry instead of raising, which would lose the rows."""
+        while True:
             try:
                 with trio.fail_after(5):
-                    await self.database.insert(self.rows)
-                self.rows = []
+                    return await self.database.insert(rows)
             except (OSError, trio.TooSlowError) as error:
-                print(f"cannot write {self.rows}, retrying: {error!r}")
+                print(f"cannot write {rows}, retrying: {error!r}")
                 await trio.sleep(0.1)
 
 

@@ -39,9 +39,14 @@ INTERRUPTIONS = {
     "remote": ("the balance is", 130),
     "supervision": ("the caller gets", 130),
     "websocket_gateway": ("listening on", 0),
+    "word_index": ("files in", 130),
 }
 # These servers print nothing themselves. The test replaces this text to give them a free port.
-FIXED_PORTS = {"chat": ("uvicorn.run(api)", "uvicorn.run(api, port={})"), "rooms": ("system, 7000", "system, {}")}
+FIXED_PORTS = {
+    "assistant": ("uvicorn.run(api)", "uvicorn.run(api, port={})"),
+    "chat": ("uvicorn.run(api)", "uvicorn.run(api, port={})"),
+    "rooms": ("system, 7000", "system, {}"),
+}
 
 # The example signals itself, because a short one could end before a signal from the test arrives.
 SITECUSTOMIZE = """

@@ -20,7 +20,7 @@ def _no_crash_logs(caplog):
 @pytest.mark.actor_system(unread_failures=TypeError)
 async def test_the_pool_survives_errors_that_its_members_do_not_declare(autojump_clock, capsys):
     bad_requests = {'(("one", 0.2),': '(*[("bad", "not a number")] * 20, ("one", 0.2),'}
-    await definitions("class Fetcher(Actor[Call", replacing=bad_requests)["main"]()
+    await definitions("class Fetcher(", replacing=bad_requests)["main"]()
     assert sorted(capsys.readouterr().out.splitlines()) == ["fetched one", "fetched three", "fetched two"]
 
 
@@ -70,7 +70,7 @@ async def test_resuming_does_not_start_a_failed_background_task_again(autojump_c
     assert (polls, poller.generation) == (1, 1)
 
 
-async def test_the_stopping_hook_sees_the_result_of_a_task_that_ends_in_the_shutdown(autojump_clock):
+async def test_the_stopping_hook_sees_the_result_of_a_call_that_ends_in_the_shutdown(autojump_clock):
     saved = []
 
     class Saving(definitions("class Dictionary(")["Dictionary"]):
@@ -181,12 +181,11 @@ async def test_a_client_that_connects_on_demand_survives_an_outage_in_a_shutdown
         await connections[-1].send_all(b"after the shutdown")
 
 
-@pytest.mark.actor_system(unread_failures=ValueError)
 @pytest.mark.parametrize(("outage", "end"), [(19, "system.drain()"), (600, "await system.wait_idle()")])
 async def test_the_batches_survive_bad_lines_and_an_outage_of_most_of_the_shutdown(autojump_clock, capsys, outage, end):
     backlog = {'["1", "2", "oops", "3", "4", "5"]': '["oops"] * 10 + [str(row) for row in range(150)]'}
     backlog["await system.wait_idle()"] = end
-    recipe, written = definitions("class Parser(Actor[Call", replacing=backlog), []
+    recipe, written = definitions("class Parser(", replacing=backlog), []
     down_until = trio.current_time() + outage
 
     async def insert(rows):

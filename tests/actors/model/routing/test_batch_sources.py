@@ -9,6 +9,8 @@ import pytest
 import trio
 
 from actors import Actor, AskCycle, Mailbox, SystemStopped, batched, method, open_system
+from actors.node import in_process
+from actors.testing import open_test_system
 
 from .test_batches import Worker, drain_after
 
@@ -205,6 +207,14 @@ async def test_the_calls_fill_the_slots_and_batches_of_each_member(system, sourc
     sizes = await pool.map(Wide.size_without_linger, source(range(8000)))
     assert max(sizes) == 500
     assert statistics.median(sizes) > 250  # A batch without a linger does not wait for a source that is a round behind.
+
+
+@pytest.mark.system
+async def test_the_calls_fill_the_slots_and_batches_of_a_child_process():
+    async with open_test_system() as system:
+        pool = await system.pool(in_process(Wide), size=2)
+        assert max(await pool.map(Wide.overlap, each_of([0.2] * 20))) == 5
+        assert max(await pool.map(lambda number: Wide.size_of_batch(number), range(200))) == 20
 
 
 async def test_a_plain_method_gets_one_call_and_a_function_those_of_the_widest_method(system):
