@@ -290,6 +290,13 @@ class BudgetedMessageQueue(MessageQueue):
         if withdraw is not None:
             withdraw()
 
+    def take_blocked(self, matches: Callable[[MessageEnvelope], bool]) -> list[MessageEnvelope]:
+        if self._first is not None and matches(self._first.item):
+            self._withdraw()
+        taken = super().take_blocked(matches)
+        self.admit()
+        return taken
+
     def gate(self) -> None:
         self._withdraw()  # The request may be for a send that is refused now.
         super().gate()

@@ -660,6 +660,17 @@ class MessageQueue:
             self.data.append(item)
             self.wake()
 
+    def take_blocked(self, matches: Callable[[MessageEnvelope], bool]) -> list[MessageEnvelope]:
+        """End the waits of these blocked sends, and return their messages, which the caller must queue."""
+        taken = {parked: None for parked in self.waiting or () if not parked.is_cancelled and matches(parked.item)}
+        if taken:
+            self.waiting = deque(parked for parked in self.waiting or () if parked not in taken)
+        for parked in taken:
+            if (ask := parked.item[2]) is not None:
+                ask.parked = False
+            parked.wake()
+        return [parked.item for parked in taken]
+
     def watch_space(self, notify: Callable[[], None]) -> None:
         """Call `notify` once, when there may be space, the actor has restarted or the mailbox closes."""
         # An already withdrawn send: it reserves nothing, and costs the message loop no additional check.

@@ -80,7 +80,10 @@ class Slots(MethodQueues):
     def may_start(self) -> bool:
         """Whether this incarnation may begin another call."""
         cell = self.cell
-        if self.is_closed or cell.failures or cell.supervision == "halting" or cell.inline_error is not None:
+        if self.is_closed or cell.failures or cell.inline_error is not None:
+            return False
+        # While a restart waits for calls, the queues have only the actor's own asks, for which those may be waiting.
+        if cell.supervision == "halting" and not self.active:
             return False
         return (term := cell.namespace.term) is None or not term.has_expired()
 
@@ -195,9 +198,11 @@ class Slots(MethodQueues):
         """Keep the loop from ending the incarnation, which is asked to restart, until the running calls have ended."""
         self.end_lingers()
         if self.is_running and not self.cell.failures:
+            self.unblock()
+            blocked = self.box.take_blocked(self._passes_pause)
             own: list[MessageEnvelope] = []
             self.box.remove_all(self._passes_pause, own.append)
-            for item in own:
+            for item in (*own, *blocked):
                 self.box.put_control(item)
             self.cell.signal = None if self.cell.signal == "leave" else self.cell.signal
             self._pause()

@@ -1,7 +1,7 @@
 """Random programs that call a `Worker`, and the code that runs them."""
 
 import random
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import count
 from math import inf
@@ -22,12 +22,15 @@ from actors import (
     one_for_one,
     open_system,
 )
+from actors.node import Node, NodeActor, NodeSettings, in_process
 from lifecycle import Budget
 from tests.actors._systems import Crash
 
 from ._model_worker import AHEAD, BATCHED, METHODS, TICK, Declined, Journal, Order, Worker, pause
 
+TOKEN = b"a token for these tests"
 POLICIES = ("wait", "wait", "wait", "wait", "reject", "drop_newest", "drop_oldest", "coalesce", "drop_stale")
+LOCAL_ROUTES = ("ref", "ref", "ref", "pool", "per_key")
 CONTROLS = ("drain", "stop", "kill", "drain_system", "stop_system", "kill_system")
 
 
@@ -54,7 +57,7 @@ class Request:
 @attrs.frozen
 class Program:
     route: str
-    """`ref`, `pool` or `per_key`."""
+    """`ref`, `pool`, `per_key`, `node` or `child`."""
     policy: str
     limit: int
     permits: int | None
@@ -62,6 +65,7 @@ class Program:
     clients: list[list[Request]]
     controls: list[tuple[int, str]]
     """Each after a number of ticks: one of `CONTROLS`, or `crash_sibling`."""
+    is_traced: bool = False
 
 
 @attrs.define
@@ -76,7 +80,7 @@ class Outcome:
     items: list = attrs.Factory(list)
 
 
-def random_program(seed):
+def random_program(seed, routes=LOCAL_ROUTES):
     """Each program uses a few methods and a few kinds of trouble, so that those meet often."""
     rng, numbers = random.Random(seed), count(1)
     methods = rng.sample(METHODS, rng.choice((1, 2, 3, 4, len(METHODS))))
@@ -109,13 +113,14 @@ def random_program(seed):
 
     controls = [*["crash_sibling"] * rng.choice((0, 0, 1, 2)), *rng.sample(CONTROLS, rng.choice((0, 0, 1, 2)))]
     return Program(
-        route=rng.choice(("ref", "ref", "ref", "pool", "per_key")),
+        route=rng.choice(routes),
         policy=rng.choice(POLICIES),
         limit=rng.choice((1, 2, 3, 100)),
         permits=permits,
         on_crash=rng.choice(("restart", "resume")),
         clients=[[request() for _ in range(rng.randint(1, 10))] for _ in range(rng.randint(1, 3))],
         controls=[(rng.choice((0, 1, 2, 4, 8)), each) for each in controls],
+        is_traced=rng.random() < 0.15,
     )
 
 
@@ -130,15 +135,26 @@ class Sibling(Actor):
         raise Crash
 
 
+class SilentTracer:
+    async def traced(self, _, answer):
+        return await answer
+
+    def telling(self, _):
+        return True
+
+    def handling(self, _):
+        return nullcontext()
+
+
 class Execution:
     """One run of a program. The clients are outside the system's block, so that they see its shutdown."""
 
-    def __init__(self, program):
+    def __init__(self, program, journal=None):
         self.program = program
-        self.journal = Journal()
+        self.journal = journal or Journal()
         self.outcomes = {}
         self.budget = None if program.permits is None else Budget.root("permits", count=program.permits)
-        self.system = self.target = self.sibling = None
+        self.system = self.caller = self.target = self.worker = self.sibling = None
         self.idle_at = None
         """The position at which `wait_idle` has returned."""
         self.hung = None
@@ -148,12 +164,17 @@ class Execution:
         finished = trio.Event()
         async with trio.open_nursery() as nursery:
             await nursery.start(self.serve, finished, within)
+            self.worker = self.target
+            if self.program.route == "node":
+                await nursery.start(self.connect, finished)
             with trio.move_on_after(within) as patience:
                 async with trio.open_nursery() as clients:
                     for requests in self.program.clients:
                         clients.start_soon(self.client, requests, clients)
                     for ticks, control in self.program.controls:
                         clients.start_soon(self.control, ticks, control)
+                if self.program.route == "node":
+                    await self.flush()
                 if not self.system.stopping.is_set():
                     await self.system.wait_idle()
                     self.idle_at = self.journal.now()
@@ -162,10 +183,28 @@ class Execution:
             finished.set()
 
     async def serve(self, finished, within, task_status):
-        async with open_system(shutdown_within=within, seed=0) as self.system:
+        tracer = SilentTracer() if self.program.is_traced else None
+        async with open_system(shutdown_within=within, seed=0, tracer=tracer) as self.system:
             await self.spawn()
             task_status.started()
             await finished.wait()
+
+    async def connect(self, finished, task_status):
+        """Make `target` a ref of another node. `worker` remains the local one."""
+        there = Node(NodeSettings("there", listen=["tcp://127.0.0.1:0"], token=TOKEN))
+        there.export(self.worker, "worker")
+        await self.system.spawn(NodeActor, there)
+        async with open_system() as self.caller:
+            here = Node(NodeSettings("here", seeds=there.addresses, token=TOKEN))
+            await self.caller.spawn(NodeActor, here)
+            self.target = await here.find("worker", Worker, at="there")
+            task_status.started()
+            await finished.wait()
+
+    async def flush(self):
+        """Wait until the other node has received all that was told."""
+        with suppress(ActorError):
+            await self.target.ask(Worker.quick(Order(0)))
 
     def mailbox(self):
         policy = self.program.policy
@@ -187,9 +226,10 @@ class Execution:
                 Worker, self.journal, idle_timeout=2 * TICK, strategy=strategy, mailbox=mailbox
             )
         else:
-            children = Child(Sibling, name="sibling"), Child(Worker, self.journal, name="worker", mailbox=mailbox)
+            body = (in_process(Worker), str(self.journal.path)) if route == "child" else (Worker, self.journal)
+            children = Child(Sibling, name="sibling"), Child(*body, name="worker", mailbox=mailbox)
             supervision = await system.supervise(one_for_all(**settings), *children)
-            self.sibling, self.target = supervision.child("sibling", Sibling), supervision.child("worker", Worker)
+            self.sibling, self.target = supervision.child("sibling", Sibling), supervision.child("worker", body[0])
 
     def recipient(self, request):
         if self.program.route != "per_key":
@@ -208,7 +248,7 @@ class Execution:
             with suppress(ActorError):
                 await (self.target.drain if control == "drain" else self.target.stop)(0)
         else:
-            await getattr(self.target, control)()
+            await getattr(self.worker, control)()
 
     async def client(self, requests, nursery):
         for request in requests:

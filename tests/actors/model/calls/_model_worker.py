@@ -1,13 +1,16 @@
 """An actor with every kind of method, which does what each message says and records it."""
 
+import json
+import time
 from collections.abc import AsyncIterator
 from contextlib import aclosing, contextmanager, suppress
 from itertools import count
+from pathlib import Path
 
 import attrs
 import trio
 
-from actors import Actor, ActorStopped, AskCycle, MailboxFull, MessageDropped, batched, method
+from actors import Actor, ActorCrashed, ActorStopped, AskCycle, MailboxFull, MessageDropped, batched, method
 from tests.actors._systems import Crash
 
 TICK = 0.0005
@@ -23,6 +26,7 @@ class Order:
     """What a handler does for one message."""
 
     number: int
+    """Positive for a client, negative for a timer, and 0 for an actor that asks itself."""
     ticks: int = 0
     """The duration of the call, or of each item. 0 is one checkpoint, and -1 does not await."""
     items: int = 0
@@ -49,8 +53,34 @@ class Journal:
     """The runs of all handlers in a program."""
 
     def __init__(self):
-        self.runs = []
+        self._runs = {}
         self.now = count().__next__
+
+    @property
+    def runs(self):
+        return list(self._runs.values())
+
+    def record(self, run):
+        """Call this when a run begins, and again when it ends."""
+        self._runs[run.began] = run
+
+
+class FileJournal:
+    """A `Journal` that processes share."""
+
+    now = staticmethod(time.monotonic_ns)
+
+    def __init__(self, path):
+        self.path = Path(path)
+
+    @property
+    def runs(self):
+        lines = self.path.read_text().splitlines() if self.path.exists() else []
+        return list({run.began: run for run in (Run(**json.loads(line)) for line in lines)}.values())
+
+    def record(self, run):
+        with self.path.open("a") as file:
+            print(json.dumps(attrs.asdict(run)), file=file)
 
 
 async def pause(ticks):
@@ -60,12 +90,13 @@ async def pause(ticks):
 
 class Worker(Actor):
     def __init__(self, *args):
-        self.journal = args[-1] if args else Journal()  # `per_key` passes the key first.
+        journal = args[-1]  # `per_key` passes the key first.
+        self.journal = FileJournal(journal) if isinstance(journal, str) else journal
 
     @contextmanager
     def recording(self, name, *orders):
         run = Run(self.context.path, name, [order.number for order in orders], self.journal.now())
-        self.journal.runs.append(run)
+        self.journal.record(run)
         try:
             for order in orders:
                 self.begin(order)
@@ -76,6 +107,7 @@ class Worker(Actor):
                 raise Crash() if run.ending == "crash" else Declined()
         finally:
             run.ended = self.journal.now()
+            self.journal.record(run)
 
     def begin(self, order):
         if order.effect == "become":
@@ -95,8 +127,9 @@ class Worker(Actor):
     async def step(self, order):
         await pause(order.ticks)
         if order.effect == "ask_self":
-            with suppress(AskCycle, MailboxFull, MessageDropped, ActorStopped):
-                await self.context.ref.ask(Worker.ping())
+            with suppress(AskCycle, MailboxFull, MessageDropped, ActorStopped, ActorCrashed, Declined):
+                name = ("quick", "slow", "overlap", "batch", "overlap_batch", "alone")[order.number % 6]
+                await self.context.ref.ask(getattr(Worker, name)(Order(0, order.ticks)))
 
     async def clean_up(self, order):
         if order.effect == "slow_cleanup":
@@ -112,10 +145,6 @@ class Worker(Actor):
                     yield order.number, index
             finally:
                 await self.clean_up(order)
-
-    @method
-    def ping(self) -> None:
-        pass
 
     @method(raises=Declined)
     def quick(self, order: Order) -> int:

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 import pytest
 import trio
 
-from actors import Actor, AskCycle, Mailbox, MailboxFull, method
-from tests.actors._systems import outcome_of
+from actors import Actor, AskCycle, Child, Mailbox, MailboxFull, batched, method, one_for_all
+from tests.actors._systems import Break, Crash, Recorder, outcome_of
 
 
 class Table(Actor):
@@ -52,3 +52,47 @@ async def test_mailbox_full_counts_the_calls_that_wait_for_a_slot(actor_system):
         await trio.sleep(0.1)
     with pytest.raises(MailboxFull, match="3 messages, limit 3"):
         table.tell(Table.get())
+
+
+class Crawler(Actor):
+    @method(concurrent=2)
+    async def crawl(self, message: object) -> object:
+        await trio.sleep(1)
+        return await self.context.ref.ask(message)
+
+    @method(concurrent=2)
+    async def fetch(self) -> str:
+        return "page"
+
+    @batched(10, linger=100, concurrent=2)
+    async def fetch_all(self, urls: list[str]) -> list[str]:
+        return ["page"] * len(urls)
+
+    @method
+    async def look_up(self, seconds: float = 0) -> str:
+        await trio.sleep(seconds)
+        return "page"
+
+
+@pytest.mark.actor_system(unread_failures=Crash)
+@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize("crash_at", [0.5, 1.5])
+@pytest.mark.parametrize("message", [Crawler.look_up(), Crawler.fetch(), Crawler.fetch_all("url")], ids=repr)
+async def test_a_call_that_asks_its_actor_ends_before_a_restart(actor_system, message, crash_at, is_full):
+    children = Child(Recorder, [], name="sibling"), Child(Crawler, name="crawler", mailbox=Mailbox(limit=1))
+    supervision = await actor_system.supervise(one_for_all(), *children)
+    crawler = supervision.child("crawler", Crawler)
+
+    async def disturb():
+        await trio.sleep(0.1)
+        await crawler.send(Crawler.look_up(2))
+        if is_full:
+            await crawler.send(Crawler.look_up())
+        await trio.sleep_until(crash_at)
+        supervision.child("sibling", Recorder).tell(Break())
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(disturb)
+        assert await crawler.ask(Crawler.crawl(message), timeout=3) == "page"
+    await actor_system.wait_idle()
+    assert crawler.generation == 2

@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from actors import ActorCrashed, ActorStopped, AskCycle, MailboxFull, MessageDropped, NoMembers, SystemStopped
+from actors.node import DeliveryUnknown, NotDelivered
 from actors.testing import run_virtual
 from tests._scale import scaled
 from tests.actors._systems import Crash
@@ -23,12 +24,19 @@ NEVER_BEGUN = (MailboxFull, MessageDropped, NoMembers, SystemStopped)
 def check_messages(execution):
     """Each accepted message has exactly one reply, error or dead letter, and that agrees with what its handler did."""
     runs = execution.journal.runs
-    assert set(Counter(number for run in runs for number in run.numbers).values()) <= {1}, "a message ran twice"
+    assert set(Counter(number for run in runs for number in run.numbers if number).values()) <= {1}, (
+        "a message ran twice"
+    )
     run_of = {number: run for run in runs for number in run.numbers}
-    orders = filter(None, (order_of(letter.message) for letter in execution.system.dead_letters.recent))
+    systems = filter(None, (execution.system, execution.caller))
+    orders = filter(None, (order_of(letter.message) for system in systems for letter in system.dead_letters.recent))
     letters = Counter(order.number for order in orders)
+    program = execution.program
+    may_lose_link = program.route == "node" and any(control.endswith("_system") for _, control in program.controls)
     for number, outcome in execution.outcomes.items():
         run = run_of.get(number)
+        if may_lose_link and (outcome.result == "sent" or isinstance(outcome.result, DeliveryUnknown | NotDelivered)):
+            continue
         if outcome.request.how in ("tell", "send"):
             check_told(outcome, run, letters[number])
         else:
@@ -77,14 +85,11 @@ def check_items(outcome, run):
 
 
 def check_overlaps(execution):
-    for run in execution.journal.runs:
+    runs = execution.journal.runs
+    for run in runs:
         assert run.ended is not None, f"a handler has not ended: {run}"
         assert len(run.numbers) <= 3, f"too large a batch: {run}"
-        others = [
-            other.method
-            for other in execution.journal.runs
-            if other.actor == run.actor and other.began < run.began < other.ended
-        ]
+        others = [other.method for other in runs if other.actor == run.actor and other.began < run.began < other.ended]
         if run.method in SLOTS:
             assert others.count(run.method) < SLOTS[run.method], f"too many calls: {run}"
             assert not set(others) & set(EXCLUSIVE), f"a call beside an exclusive one: {run}"
@@ -135,8 +140,8 @@ def check_end(execution):
         assert is_nested or not isinstance(outcome.result, AskCycle), f"a cycle without a nested wait: {outcome}"
 
 
-def run_and_check(program, clock, seed=0):
-    execution = Execution(program)
+def run_and_check(program, clock, seed=0, journal=None):
+    execution = Execution(program, journal)
     if clock == "virtual":
         run_virtual(lambda: execution.run(within=5), seed=seed)
     else:
