@@ -9,7 +9,7 @@ from typing import Final, overload
 import sniffio
 from trio.lowlevel import in_trio_task
 
-from actors._model.core._current import current_cell, current_reader
+from actors._model.core._current import READERS_IN_USE, current_cell, current_reader
 from actors._model.core._deferred import take_inline_ask
 from actors._model.core._inline import PENDING, run_inline
 from actors._model.core._ref import Ref
@@ -103,7 +103,7 @@ async def ask[M, R](
         if handler is None or not seconds:
             caller = caller or asyncio.current_task()
             has_fast_path = len(box.data) < box.fast_path_limit and type(msg) in box.data_types
-            if not (seconds and caller and has_fast_path) or current_reader() is not None:  # A reader may deadlock.
+            if not (seconds and caller and has_fast_path) or (READERS_IN_USE and current_reader()):  # It may deadlock.
                 return await call(ref.ask(msg, timeout=seconds))
             request = SteppedAsk(msg, None, cell, expires_at)
             request.send(caller)

@@ -1,6 +1,7 @@
 """The context variables that say what the running code belongs to."""
 
 from contextvars import ContextVar
+from typing import Final
 
 from lifecycle._util._fork import clear_in_child
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
@@ -29,6 +30,9 @@ READER: ContextVar[Reader | None] = ContextVar("tenure_reader", default=None)
 """In a task that reads a stream, and in the tasks that it starts, its `Reader`."""
 
 current_reader = READER.get
+
+READERS_IN_USE: Final[set[int]] = set()
+"""The IDs of the readers of this process. It is cheaper to see that this is empty than to call `current_reader`."""
 
 
 def call_of(cell: Cell) -> RunningCall | None:

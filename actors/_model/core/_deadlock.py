@@ -24,7 +24,7 @@ may be the end of one.
 
 from collections.abc import Callable, Collection, Generator, Iterable, Sequence
 from itertools import groupby
-from typing import Self, TypeIs, final
+from typing import Any, Self, TypeIs, final
 
 import trio
 from trio.lowlevel import current_task
@@ -34,7 +34,7 @@ from lifecycle._tasks._task import TaskRecord
 from lifecycle._util._context_manager import contextmanager
 lazy from actors._model.mailbox._blocked_sends import BlockedSend
 
-from ._current import current_cell, current_reader
+from ._current import READERS_IN_USE, current_cell, current_reader
 lazy from ._calls import _waits as call_waits
 lazy from ._calls._call import RunningCall
 lazy from ._calls._readers import Reader
@@ -81,7 +81,7 @@ def begin_ask(asker: Cell | None, ask: Ask, task: trio.lowlevel.Task, is_accepte
     Raise `AskCycle` if it would deadlock, unless the receiver has already accepted it.
     """
     target = ask.cell
-    if current_reader() is not None:
+    if READERS_IN_USE and current_reader() is not None:
         return _begin_among_calls(asker, ask, task, is_accepted)
     if asker is None:
         return False
@@ -142,12 +142,11 @@ def end_ask(ask: Ask) -> None:
     """Remove an ask that `begin_ask` has tracked."""
     incoming = ask.cell.blocking_asks
     assert incoming is not None
-    blocked = incoming.pop(ask)
-    if isinstance(blocked, list):
+    blocked: Any = incoming.pop(ask)
+    if blocked.__class__ is list:  # `isinstance` would be slow for an actor.
         for waiter in blocked:
-            del _waits_of(waiter).asks[ask]
+            del waiter.waits.asks[ask]
     else:
-        assert blocked.waits is not None
         del blocked.waits.asks[ask]
 
 
@@ -195,7 +194,7 @@ class TrackedWait:
 
     def __enter__(self) -> Self:
         actor = current_cell()
-        if current_reader() is not None or (actor is not None and actor.calls is not None):
+        if (READERS_IN_USE and current_reader() is not None) or (actor is not None and actor.calls is not None):
             self._waiters = call_waits.blocked_waiters(actor, current_task())
         elif actor is not None and must_await(actor, current_task()):
             self._waiters = (actor,)

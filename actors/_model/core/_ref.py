@@ -35,7 +35,7 @@ from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_received
 lazy from actors._model.mailbox._queue import MessageQueue
 
-from ._current import call_of, current_cell, current_reader
+from ._current import READERS_IN_USE, call_of, current_cell, current_reader
 from ._deadlock import TrackedWait, begin_ask, end_ask, stop_edges
 from ._deferred import take_inline_ask
 from ._inline import PENDING, run_inline
@@ -263,7 +263,7 @@ class Ref(Generic[M_contra]):
             box.open()  # The first request to an idle actor can then take its step too.
         if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
-        blocks_asker = (asker is not None or current_reader() is not None) and begin_ask(asker, ask, caller)
+        blocks_asker = (asker is not None or (READERS_IN_USE and current_reader())) and begin_ask(asker, ask, caller)
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))

@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 from trio.lowlevel import Task
 
-from actors._model.core._current import READER, current_cell
+from actors._model.core._current import READER, READERS_IN_USE, current_cell
 from actors._model.core._open_scopes import open_nurseries
 from lifecycle._tasks._task import enclosing_tasks
 lazy from actors._model.core._deadlock import BlockingWaits
@@ -70,6 +70,7 @@ class Reader:
         self.users -= 1
         if not self.users:
             self.task = None
+            READERS_IN_USE.discard(id(self))
             current_readers()
 
 
@@ -92,6 +93,7 @@ def acquire_reader(task: object) -> Reader:
     reader = readers[0] if readers else None
     if reader is None or not (reader.task is task or (reader.agents is not None and task in reader.agents)):
         READER.set(reader := Reader(task, reader))
+        READERS_IN_USE.add(id(reader))
     reader.users += 1
     reader.nurseries = len(reader.nurseries_of(task))
     return reader
