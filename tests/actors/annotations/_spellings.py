@@ -14,6 +14,7 @@ from textwrap import dedent, indent
 from tests._subprocess import collect, environment, start
 
 IMPORTS = """
+from collections.abc import AsyncIterator
 from dataclasses import InitVar, dataclass, field
 from datetime import date
 from typing import TYPE_CHECKING, Annotated, ClassVar, NamedTuple, TypedDict
@@ -21,7 +22,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, NamedTuple, TypedDict
 import attrs
 import trio
 
-from actors import Actor, Call, Inbox, Request, handles, method
+from actors import Actor, Call, Inbox, Request, batched, handles, method
 """
 ITEM = "@dataclass(frozen=True)\nclass Item:\n    day: date\n"
 BY_NAME = ["from collections.abc import Awaitable", "from actors import System", "from lifecycle import ServiceContext"]

@@ -53,6 +53,28 @@ async def test_methods(spelled, autojump_clock):
         assert await shop.ask(Shop.list(DAY, [item])) == [item, item]
 
 
+async def test_streams_and_batches(spelled, autojump_clock):
+    program = spelled("""
+        class Shop(Actor):
+            @method
+            async def repeat(self, item: «Item») -> «AsyncIterator[Item]»:
+                yield item
+
+            @batched(10)
+            def check(self, items: «list[Item]») -> «list[Item | KeyError]»:
+                return [item if item.day.day == 2 else KeyError(item.day.day) for item in items]
+    """)
+    Shop, item = program.Shop, program.Item(DAY)
+    async with open_pair() as pair:
+        pair.b.export(await pair.there.spawn(Shop), "shop")
+        shop = await pair.find("shop", Shop)
+        async with shop.stream(Shop.repeat(item)) as items:
+            assert [each async for each in items] == [item]
+        assert await shop.ask(Shop.check(item)) == item
+        with pytest.raises(KeyError):
+            await shop.ask(Shop.check(program.Item(DAY.replace(day=3))))
+
+
 async def test_methods_and_handlers_within_a_process(spelled, actor_system):
     program = spelled("""
         class Count(Request[int]): ...
