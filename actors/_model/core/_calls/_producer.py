@@ -98,6 +98,8 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
             while window.open_marks > window.max_open and not ask.abandoned:
                 window.is_waiting = has_waited = True
                 await wait_again(wait)
+                if window.max_open:  # It makes several items now, in a slice of its own.
+                    slice_.renew()
             if not has_waited:
                 slice_.left -= 1
                 if is_first or slice_.left < 0 or slice_.clock() > slice_.end:

@@ -7,6 +7,7 @@ and raises no exception group. Only a tracer gets a task, because it must await 
 from collections.abc import Awaitable, Callable, Sized
 from typing import Any, Self, final
 
+import sniffio
 import trio
 from trio.lowlevel import (
     cancel_shielded_checkpoint,
@@ -201,7 +202,8 @@ class Stream[T]:
     async def __anext__(self) -> T:
         ask, task = self.ask_, uncancelled_task(self._runner)
         if ask is None or task is not self._task:
-            if ask is not None and not in_trio_task():
+            # Outside Trio, `in_trio_task` alone is slow.
+            if ask is not None and not (sniffio.thread_local.name == "trio" and in_trio_task()):
                 return await next_on_asyncio(self)
             ask = self.open_ask_()
             await checkpoint_if_cancelled()
