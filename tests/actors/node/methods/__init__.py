@@ -1,0 +1,1 @@
+"""Streaming, concurrent and batched methods in other processes."""
