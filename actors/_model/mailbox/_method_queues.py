@@ -92,6 +92,8 @@ class MethodQueue(MessageQueue):
             box, waiting, self.waiting = self.owner.box, self.waiting, None
             for parked in waiting:
                 parked.mailbox = box
+                if self is self.owner.held:
+                    _leave_barrier(parked.item)
             box.waiting, box.can_pop = box.waiting or deque(), False
             box.waiting.extend(waiting)
 

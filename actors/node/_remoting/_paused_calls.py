@@ -10,13 +10,15 @@ from collections import Counter, deque
 from functools import lru_cache
 from typing import Final, final
 
+from actors._errors import AskCycle
+from actors._model.core._deadlock import check_accepted_ask
 from actors._model.core._execution import execution_of
 from actors._model.mailbox._queue import MessageQueue
 from transport._framing._frame import Frame, Operation
 lazy from actors._model.mailbox._blocked_sends import BlockedSend
 lazy from transport.link._link import Link
 
-from ._remote_cell import WINDOW, RemoteQueue
+from ._remote_cell import WINDOW, RemoteQueue, WithheldCredit
 from ._wire_names import wire_name
 
 MAX_PAUSED_CLASSES: Final = 1024
@@ -33,15 +35,32 @@ class HeldCredit:
         self._link, self._target = link, target
         self._held: Counter[type[object]] = Counter()
         self._reported: Counter[type[object]] = Counter()
+        self._at_barrier: Counter[type[object]] = Counter()
+        """The part that waits behind an exclusive message."""
 
-    def add(self, kind: type[object], change: int) -> None:
-        """Count a change, and report it if it pauses or resumes the class, or before the sender runs out of credit."""
+    def add(self, kind: type[object], change: int, *, at_barrier: bool) -> None:
+        """Count a change, and report it if the class begins or ceases to wait, or before the credit runs out."""
+        was_at_barrier = self._at_barrier[kind] > 0
+        self._at_barrier[kind] += change if at_barrier else 0
+        is_at_barrier = self._at_barrier[kind] > 0
         held, reported = self._held[kind] + change, self._reported[kind]
         self._held[kind] = held
         unreported = sum(abs(amount - self._reported[each]) for each, amount in self._held.items())
-        if not (held and reported) or 4 * unreported >= WINDOW:
+        if not (held and reported) or is_at_barrier != was_at_barrier or 4 * unreported >= WINDOW:
             self._reported[kind] = held
-            self._link.press(Frame(Operation.HELD, held, self._target, body=_name_of(kind).encode()))
+            self._link.press(
+                Frame(Operation.HELD, held, self._target, int(is_at_barrier), body=_name_of(kind).encode())
+            )
+
+
+@final
+class _BarrierQueue(MessageQueue):
+    __slots__ = ()
+
+    def on_sender_cancelled(self) -> None:
+        super().on_sender_cancelled()
+        if self.waiting:  # The others may have waited only for that message.
+            self.cell.system.timers.call_after(0, self.cell.mailbox.admit)
 
 
 @final
@@ -51,9 +70,11 @@ class PausedCalls:
     def __init__(self, box: RemoteQueue) -> None:
         self._box = box
         self._held: dict[str, int] = {}
+        self._at_barrier: set[MessageQueue] = set()
+        """The queues of the classes whose calls wait behind an exclusive message at the receiver."""
         self._queues: dict[str, MessageQueue] = {}
         """The waiting calls of each class. These queues have only blocked sends."""
-        self._behind = MessageQueue(box.spec, box.cell)
+        self._behind = _BarrierQueue(box.spec, box.cell)
         """An exclusive message that waits for those, and the later concurrent and exclusive ones."""
 
     @property
@@ -71,12 +92,33 @@ class PausedCalls:
         """Whether no class is paused and no call waits."""
         return not (self._held or self.depth)
 
-    def report(self, name: str, held: int) -> int:
+    def report(self, name: str, held: int, *, at_barrier: bool) -> int:
         """Apply the receiver's report, and return the change in the credit for other messages."""
         before = self._held.pop(name, 0)
         if held and len(self._held) < MAX_PAUSED_CLASSES:
             self._held[name] = held
+        if (queue := self._queue_of(name)) is not None:
+            has_changed = at_barrier != (queue in self._at_barrier)
+            (self._at_barrier.add if at_barrier else self._at_barrier.discard)(queue)
+            for parked in list(queue.waiting or ()) if has_changed else ():
+                self.note_waiting(parked)
         return self._held.get(name, 0) - before
+
+    def note_waiting(self, parked: BlockedSend) -> None:
+        """Tell the sender of a call that has entered one of the queues what it waits for. A deadlock fails an ask."""
+        (message, _, ask), queue = parked.item, parked.mailbox
+        is_held = queue is self._behind or queue in self._at_barrier
+        if isinstance(parked.on_admitted, WithheldCredit):  # It is relayed.
+            parked.on_admitted.let_others_pass(type(message), at_barrier=is_held)
+        if ask is None or ask.abandoned or not (is_held or getattr(ask, "is_held", False)):
+            return
+        try:
+            ask.note_barrier(is_held=is_held)
+            if is_held:
+                check_accepted_ask(ask)
+        except AskCycle as cycle:
+            ask.fail(cycle)
+            ask.abandoned = True
 
     def queue_for(self, message: object) -> MessageQueue | None:
         """Return the queue in which a message must wait, if any."""
@@ -99,13 +141,17 @@ class PausedCalls:
             while queue.waiting and name not in self._held:
                 if not self._box.try_send(queue.waiting):
                     return False
+            if name not in self._held:
+                del self._queues[name]
+                self._at_barrier.discard(queue)
         while behind := self._behind.waiting:
             kind = type(behind[0].item[0])
             if execution_of(kind).exclusive and not behind[0].is_cancelled:
                 if self.depth > len(behind) or _name_of(kind) in self._held:
                     break
             elif (own := self._queue_of(_name_of(kind))) is not None:
-                move(behind.popleft(), own)
+                move(parked := behind.popleft(), own)
+                self.note_waiting(parked)
                 continue
             if not self._box.try_send(behind):
                 return False

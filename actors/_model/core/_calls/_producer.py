@@ -26,6 +26,10 @@ lazy from ._call import RunningCall
 HALF_WINDOW_BYTES: Final = 256 * 1024
 """The size of the serialized items from which one is marked, however few they are."""
 
+LINK_SLACK: Final = 400e-6
+"""The seconds by which a stream to another process may exceed its time slice. Each pause makes the link write, which
+costs as much as ten small items."""
+
 END = sentinel("END")
 """The reply that ends a stream. Any other comes from an actor that does not stream, such as one of an older release."""
 
@@ -34,7 +38,7 @@ END = sentinel("END")
 class Window:
     """The items by which a generator is ahead of its consumer. See `Flow`."""
 
-    __slots__ = ("_count", "_half", "_size", "call", "is_waiting", "max_open", "open_marks")
+    __slots__ = ("_count", "_half", "_size", "call", "is_waiting", "max_open", "open_marks", "slack")
 
     def __init__(self, call: RunningCall) -> None:
         ahead = call.execution.ahead
@@ -43,11 +47,15 @@ class Window:
         self._count = self._size = 0
         self.open_marks = 0
         self.max_open: Final = int(ahead > 0)
+        self.slack = 0.0
+        """`LINK_SLACK`, once an item has been serialized."""
         self.is_waiting = False
         """Whether the task of the call waits for an acknowledgment."""
 
     def count(self, size: int, /) -> bool:
-        self._size += size
+        if size:
+            self._size += size
+            self.slack = LINK_SLACK
         self._count += 1
         if self._count < self._half and self._size < HALF_WINDOW_BYTES:
             return False
@@ -102,7 +110,7 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
                     slice_.renew()
             if not has_waited:
                 slice_.left -= 1
-                if is_first or slice_.left < 0 or slice_.clock() > slice_.end:
+                if is_first or slice_.left < 0 or slice_.clock() > slice_.end + window.slack:
                     # The generator may block next. After one round, the writer of a link may still be behind this task.
                     if not slice_.dispatcher.skip_round():
                         await checkpoint()

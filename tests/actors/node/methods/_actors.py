@@ -199,7 +199,7 @@ async def read_all(ref, message, into):
     """Append the items of a stream to the list `into`."""
     async with ref.stream(message) as items:
         async for item in items:
-            into.append(item)  # noqa: PERF401 (an error must leave the earlier items)
+            into.append(item)
 
 
 def start_ask(nursery, ref, message, outcomes):

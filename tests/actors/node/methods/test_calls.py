@@ -44,6 +44,7 @@ async def test_a_cancelled_call_reaches_its_handler_and_frees_its_slot(kind, aut
         assert await route.ref.ask(Model.read_log()) == expected
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("kind", ["ref", "relay"])
 async def test_calls_that_wait_for_a_slot_leave_credit_for_other_messages(kind, autojump_clock):
     async with open_route(kind) as route:
@@ -69,6 +70,28 @@ async def test_calls_that_wait_for_a_slot_leave_credit_for_other_messages(kind, 
         assert outcomes == [sent] * 1100
 
 
+@pytest.mark.parametrize("verb", ["ask", "send"])
+async def test_calls_go_on_when_an_exclusive_message_is_cancelled_at_the_sender(verb, autojump_clock):
+    async with open_route("ref") as route, trio.open_nursery() as nursery:
+        for number in range(300):
+            route.ref.tell(Model.wait(number))
+        outcomes = await ask_in_order(nursery, route.ref, [Model.wait(0)] * 10)  # The last ones wait at the sender.
+
+        async def give_up_a_reset():
+            with trio.move_on_after(2):
+                await getattr(route.ref, verb)(Model.reset())
+
+        nursery.start_soon(give_up_a_reset)
+        await trio.sleep(1)
+        start_ask(nursery, route.ref, Model.echo(7), outcomes)
+        await trio.sleep(0.5)
+        assert outcomes == []
+        await trio.sleep(1)
+        assert outcomes == [7]
+        route.ref.tell(Model.open_gate())
+
+
+@pytest.mark.system
 @pytest.mark.parametrize("event", ["drain", "reconnect"])
 async def test_calls_that_wait_at_the_sender_survive(event, autojump_clock):
     async with open_route("ref") as route, trio.open_nursery() as nursery:

@@ -1,10 +1,13 @@
 """Streams through remote refs, `Node.remote` and relays."""
 
+from functools import partial
+
 import pytest
 import trio
 
 from actors import ActorCrashed, AskCycle
 from actors.node import DeliveryUnknown, NotSerializable, RemoteFailure
+from tests._scale import scaled
 from tests.actors.node._pair import open_pair
 from transport._framing._frame import Frame, Operation
 from transport.link import LinkSettings
@@ -100,14 +103,17 @@ async def test_a_stream_fails_with_its_link_and_the_ref_goes_on(kind, is_handove
 
 
 @every_route
-@pytest.mark.parametrize("first", [0, 1])
-async def test_a_consumer_behind_an_exclusive_call_gets_ask_cycle(kind, first, autojump_clock):
+@pytest.mark.parametrize(("first", "others"), [(0, 0), (1, 0), (1, 299), (1, 400)])
+async def test_a_consumer_behind_an_exclusive_call_gets_ask_cycle(kind, first, others, autojump_clock):
     async with open_route(kind) as route, trio.open_nursery() as nursery:
         ref, outcomes, go = route.ref, [], trio.Event()
 
         async def reset():
             await go.wait()
-            outcomes.append(await ref.ask(Model.reset()))
+            start_ask(nursery, ref, Model.reset(), outcomes)
+            await trio.sleep(0.1)
+            for number in range(others):  # They fill the queue behind the barrier, and then wait at their sender.
+                start_ask(nursery, ref, Model.echo(number), outcomes)
 
         nursery.start_soon(reset)
         async with ref.stream(Model.follow(first)):
@@ -120,7 +126,8 @@ async def test_a_consumer_behind_an_exclusive_call_gets_ask_cycle(kind, first, a
                 await read_all(ref, Model.follow(), [])
             assert await ref.ask(Model.read_log()) == []
         await trio.sleep(1)
-        assert (outcomes, await ref.ask(Model.read_log())) == ([None], ["finally", "reset"])
+        log = await ref.ask(Model.read_log())
+        assert (set(outcomes), log[:2], len(log)) == ({None, *range(others)}, ["finally", "reset"], 2 + others)
 
 
 @every_route
@@ -173,7 +180,7 @@ async def test_hundreds_of_streams_share_a_congested_link(sizes, autojump_clock)
     async with open_pair(plugged=False, links=SMALL_QUEUES) as pair:
         pair.cable.plug(max_delay=0.01)
         pair.b.export(await pair.there.spawn(Model), "model")
-        ref, streams = await pair.find("model", Model), [[] for _ in range(200)]
+        ref, streams = await pair.find("model", Model), [[] for _ in range(scaled(100, 400))]
         async with trio.open_nursery() as nursery:
             for got in streams:
                 nursery.start_soon(read_all, ref, Model.blobs(sizes), got)
@@ -181,10 +188,9 @@ async def test_hundreds_of_streams_share_a_congested_link(sizes, autojump_clock)
 
 
 async def test_the_exit_of_an_actor_follows_the_items_that_wait_for_the_link(autojump_clock):
-    async with open_route("proxy", links=SMALL_QUEUES) as route:
-        async with route.ref.stream(Model.blobs([20_000] * 10)) as items:
-            await route.ref.drain()
-            assert len([item async for item in items]) == 10
+    async with open_route("proxy", links=SMALL_QUEUES) as route, route.ref.stream(Model.blobs([20_000] * 10)) as items:
+        await route.ref.drain()
+        assert len([item async for item in items]) == 10
 
 
 def link_of(node, peer):
@@ -221,7 +227,7 @@ async def test_acknowledgments_of_unsent_items_do_not_resume_a_generator(autojum
         ref = await pair.find("model", Model)
         async with ref.stream(Model.blobs([1 << 20] * 100)):
             stalled = pair.cable.streams[1].send_stream
-            deliver, stalled.send_all_hook = stalled.send_all_hook, lambda: trio.sleep(1)
+            deliver, stalled.send_all_hook = stalled.send_all_hook, partial(trio.sleep, 1)
             for _ in range(100):
                 link_of(pair.a, "b").press(Frame(Operation.MORE, FIRST_STREAM))
                 await trio.sleep(0.01)
