@@ -263,7 +263,9 @@ class Ref(Generic[M_contra]):
             box.open()  # The first request to an idle actor can then take its step too.
         if len(box.data) >= box.fast_path_limit or type(msg) not in box.data_types:
             return cast("R", await self._ask_by_offer(ask))
-        blocks_asker = (asker is not None or (READERS_IN_USE and current_reader())) and begin_ask(asker, ask, caller)
+        blocks_asker = False  # With `and`, this could be `READERS_IN_USE` itself, which changes during the wait.
+        if asker is not None or (READERS_IN_USE and current_reader()):
+            blocks_asker = begin_ask(asker, ask, caller)
         try:
             if box.waiter is None:
                 box.data.append((msg, asker, ask))

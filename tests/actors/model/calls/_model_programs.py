@@ -112,8 +112,10 @@ def random_program(seed, routes=LOCAL_ROUTES):
         )
 
     controls = [*["crash_sibling"] * rng.choice((0, 0, 1, 2)), *rng.sample(CONTROLS, rng.choice((0, 0, 1, 2)))]
+    if (route := rng.choice(routes)) == "child":  # A killed process would leave its journal incomplete.
+        controls = [each for each in controls if not each.startswith("kill")]
     return Program(
-        route=rng.choice(routes),
+        route=route,
         policy=rng.choice(POLICIES),
         limit=rng.choice((1, 2, 3, 100)),
         permits=permits,
@@ -153,6 +155,7 @@ class Execution:
         self.program = program
         self.journal = journal or Journal()
         self.outcomes = {}
+        self.pending = set()
         self.budget = None if program.permits is None else Budget.root("permits", count=program.permits)
         self.system = self.caller = self.target = self.worker = self.sibling = None
         self.idle_at = None
@@ -167,7 +170,9 @@ class Execution:
             self.worker = self.target
             if self.program.route == "node":
                 await nursery.start(self.connect, finished)
-            with trio.move_on_after(within) as patience:
+            patience, watchdog = trio.CancelScope(), trio.CancelScope()
+            nursery.start_soon(self.watch, within, patience, watchdog)
+            with patience:
                 async with trio.open_nursery() as clients:
                     for requests in self.program.clients:
                         clients.start_soon(self.client, requests, clients)
@@ -178,9 +183,15 @@ class Execution:
                 if not self.system.stopping.is_set():
                     await self.system.wait_idle()
                     self.idle_at = self.journal.now()
-            if patience.cancelled_caught:
-                self.hung = str(self.system.dump())
+            watchdog.cancel()
             finished.set()
+
+    async def watch(self, within, clients, watchdog):
+        """Describe the program before cancelling it, if it has not ended in time."""
+        with watchdog:
+            await trio.sleep(within)
+            self.hung = f"{sorted(self.pending)} in {self.system.dump()}"
+            clients.cancel()
 
     async def serve(self, finished, within, task_status):
         tracer = SilentTracer() if self.program.is_traced else None
@@ -223,13 +234,13 @@ class Execution:
         elif route == "per_key":
             strategy = one_for_one(**settings)
             self.target = await system.per_key(
-                Worker, self.journal, idle_timeout=2 * TICK, strategy=strategy, mailbox=mailbox
+                lambda _: Worker(self.journal), idle_timeout=2 * TICK, strategy=strategy, mailbox=mailbox
             )
         else:
             body = (in_process(Worker), str(self.journal.path)) if route == "child" else (Worker, self.journal)
             children = Child(Sibling, name="sibling"), Child(*body, name="worker", mailbox=mailbox)
             supervision = await system.supervise(one_for_all(**settings), *children)
-            self.sibling, self.target = supervision.child("sibling", Sibling), supervision.child("worker", body[0])
+            self.sibling, self.target = supervision.child("sibling", Sibling), supervision.child("worker", Worker)
 
     def recipient(self, request):
         if self.program.route != "per_key":
@@ -262,6 +273,7 @@ class Execution:
         outcome = self.outcomes[request.order.number] = Outcome(request, self.journal.now())
         message = getattr(Worker, request.method)(request.order)
         call = getattr(self.recipient(request), request.how)
+        self.pending.add(label := (request.order.number, request.how, request.method))
         try:
             if request.how == "ask" and request.order.number % 2 and 0 < request.patience < inf:
                 outcome.result = await call(message, timeout=request.patience * TICK)
@@ -281,6 +293,8 @@ class Execution:
             pass
         except (ActorError, Declined) as error:
             outcome.result = error
+        finally:
+            self.pending.remove(label)
 
     async def read(self, stream, outcome):
         request = outcome.request

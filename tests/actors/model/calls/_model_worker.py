@@ -89,8 +89,8 @@ async def pause(ticks):
 
 
 class Worker(Actor):
-    def __init__(self, *args):
-        journal = args[-1]  # `per_key` passes the key first.
+    def __init__(self, journal: str):
+        """`journal` is a `Journal`, or for a child process, the path of a `FileJournal`."""
         self.journal = FileJournal(journal) if isinstance(journal, str) else journal
 
     @contextmanager

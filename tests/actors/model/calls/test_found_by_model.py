@@ -96,3 +96,17 @@ async def test_a_call_that_asks_its_actor_ends_before_a_restart(actor_system, me
         assert await crawler.ask(Crawler.crawl(message), timeout=3) == "page"
     await actor_system.wait_idle()
     assert crawler.generation == 2
+
+
+async def test_an_ask_ends_normally_if_the_first_stream_opens_meanwhile(actor_system):
+    crawler, table = await actor_system.spawn(Crawler), await actor_system.spawn(Table)
+
+    async def read():
+        await trio.sleep(1)
+        async with table.stream(Table.scan()):
+            await trio.sleep(2)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(read)
+        assert await crawler.ask(Crawler.look_up()) == "page"
+        assert await crawler.ask(Crawler.look_up(2)) == "page"

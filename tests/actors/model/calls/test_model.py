@@ -10,13 +10,15 @@ import pytest
 import trio
 
 from actors import ActorCrashed, ActorStopped, AskCycle, MailboxFull, MessageDropped, NoMembers, SystemStopped
-from actors.node import DeliveryUnknown, NotDelivered
+from actors.node import DeliveryUnknown, NotDelivered, RemoteFailure
 from actors.testing import run_virtual
 from tests._scale import scaled
 from tests.actors._systems import Crash
 
 from ._model_programs import Execution, order_of, random_program
-from ._model_worker import AHEAD, BATCHED, EXCLUSIVE, SLOTS, Declined
+from ._model_worker import AHEAD, BATCHED, EXCLUSIVE, SLOTS, Declined, FileJournal
+
+pytestmark = pytest.mark.actor_system(unread_failures=(Crash, RemoteFailure))
 
 NEVER_BEGUN = (MailboxFull, MessageDropped, NoMembers, SystemStopped)
 
@@ -140,23 +142,34 @@ def check_end(execution):
         assert is_nested or not isinstance(outcome.result, AskCycle), f"a cycle without a nested wait: {outcome}"
 
 
-def run_and_check(program, clock, seed=0, journal=None):
+def run_and_check(program, clock, seed, journal=None):
     execution = Execution(program, journal)
-    if clock == "virtual":
-        run_virtual(lambda: execution.run(within=5), seed=seed)
-    else:
-        trio.run(execution.run, 60)
-    assert execution.hung is None, f"hangs: {execution.hung}"
-    for check in (check_messages, check_overlaps, check_order, check_end):
-        check(execution)
+    try:
+        if clock == "virtual":
+            run_virtual(lambda: execution.run(within=5), seed=seed)
+        else:
+            trio.run(execution.run, 120)
+        assert execution.hung is None, f"hangs: {execution.hung}"
+        for check in (check_messages, check_overlaps, check_order, check_end):
+            check(execution)
+    except BaseException as error:
+        error.add_note(f"seed {seed}")
+        raise
 
 
-@pytest.mark.actor_system(unread_failures=Crash)
 @pytest.mark.parametrize("clock", ["virtual", "real"])
-def test_random_programs_keep_the_rules(clock):
-    for seed in range(scaled(30, 200, soak=5000)):
-        try:
-            run_and_check(random_program(seed), clock, seed)
-        except BaseException as error:
-            error.add_note(f"seed {seed}")
-            raise
+def test_local_programs_keep_the_rules(clock):
+    """Only on the real clock does an ask take the step of its receiver."""
+    for seed in range(scaled(20, 200, soak=5000)):
+        run_and_check(random_program(seed), clock, seed)
+
+
+def test_programs_keep_the_rules_across_nodes():
+    for seed in range(scaled(3, 20, soak=500)):
+        run_and_check(random_program(seed, ["node"]), "real", seed)
+
+
+@pytest.mark.system
+def test_programs_keep_the_rules_in_a_child_process(tmp_path):
+    for seed in range(1, scaled(2, 5, soak=100)):
+        run_and_check(random_program(seed, ["child"]), "real", seed, FileJournal(tmp_path / f"journal-{seed}"))
