@@ -6,6 +6,7 @@ and the producer waits while two marks are open. A proxy or a link only passes m
 """
 
 import inspect
+import logging
 from collections.abc import AsyncGenerator, AsyncIterable, Callable
 from contextlib import suppress
 from math import inf
@@ -20,6 +21,7 @@ from actors._model.core._waits import prepare_wait, wait_again
 from lifecycle import ContractViolation
 from lifecycle._util._callables import resolved
 from lifecycle._util._exceptions import split_cancelled
+lazy from actors._model.core._reply import Ask
 
 lazy from ._call import RunningCall
 
@@ -29,6 +31,10 @@ HALF_WINDOW_BYTES: Final = 256 * 1024
 LINK_SLACK: Final = 400e-6
 """The seconds by which a stream to another process may exceed its time slice. Each pause makes the link write, which
 costs as much as ten small items."""
+
+MAX_UNWANTED_ITEMS: Final = 1000
+"""The items that a generator may add to a full window, because it has caught a cancellation at its `yield`. They cannot
+be held back: the generator would take a further timeout to mean that it has delivered the item."""
 
 END = sentinel("END")
 """The reply that ends a stream. Any other comes from an actor that does not stream, such as one of an older release."""
@@ -88,7 +94,7 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
     items: Any = returned if inspect.isasyncgen(returned) else _as_generator(call, returned)
     window = call.window = Window(call)
     task, slice_, wait = call.task, call.cell.system.slice, prepare_wait(window.abort_wait)
-    step, is_first, innermost = anext(items), True, innermost_scope(task)
+    step, is_first, innermost, unwanted = anext(items), True, innermost_scope(task), 0
     while True:
         task.custom_sleep_data = window  # Trio clears it if the generator waits.
         try:
@@ -100,6 +106,8 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
             raise
         try:
             has_waited = task.custom_sleep_data is None
+            if window.open_marks > window.max_open and (unwanted := unwanted + 1) == MAX_UNWANTED_ITEMS + 1:
+                _end_unread(call, ask)
             if not ask.abandoned:
                 ask.emit(value, window)
             del value
@@ -125,7 +133,20 @@ async def produce(call: RunningCall, handler: Callable[[Any, Any], Any], actor: 
             # The generator's own scopes enclose this wait, so its `yield` must raise, as an `await` would.
             step = items.athrow(raised)
         else:
-            step = anext(items)
+            step, unwanted = anext(items), 0
+
+
+def _end_unread(call: RunningCall, ask: Ask) -> None:
+    """Fail a stream whose items pile up. A crash would let one slow consumer end the streams of all others."""
+    if not ask.abandoned:
+        problem = (
+            f"{call.label()} is {MAX_UNWANTED_ITEMS} items ahead of its consumer, because it catches a timeout at its"
+            " `yield` and yields again. Keep the `yield` outside the timeout."
+        )
+        call.cell.system.log_(call.cell, logging.ERROR, "has ended a stream: %s", problem)
+        ask.fail(RuntimeError(problem))
+        ask.abandoned = True
+        call.abandon()
 
 
 async def _unwind_inner_generator(call: RunningCall, innermost: object, raised: BaseException) -> None:

@@ -158,6 +158,32 @@ async def test_a_timeout_around_a_yield_counts_the_consumers_time(actor_system):
         assert [item async for item in items] == ["late at 5"]
 
 
+@pytest.mark.parametrize("concurrent", [None, 2])
+async def test_a_generator_that_catches_timeouts_at_its_yield_cannot_pile_up_items(actor_system, concurrent, caplog):
+    class Heart(Actor):
+        beats = 0
+
+        @method(concurrent=concurrent)
+        async def beat(self) -> AsyncIterator[int]:
+            while True:
+                with trio.move_on_after(1):
+                    self.beats += 1
+                    yield self.beats  # noqa: ASYNC119
+
+        @method
+        def count(self) -> int:
+            return self.beats
+
+    heart = await actor_system.spawn(Heart)
+    async with heart.stream(Heart.beat()) as items:
+        await trio.sleep(5000)
+        assert [await anext(items) for _ in range(1001)] == list(range(1, 1002))
+        with pytest.raises(RuntimeError, match="Keep the `yield` outside the timeout"):
+            await anext(items)
+        assert await heart.ask(Heart.count()) == 1002
+    assert "has ended a stream" in caplog.text
+
+
 @on_both_clocks
 async def test_a_stream_that_is_always_ready_lets_other_tasks_run_and_can_be_cancelled(system):
     source = await system.spawn(Source)
