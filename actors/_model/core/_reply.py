@@ -10,6 +10,7 @@ from collections.abc import Callable
 from datetime import timedelta
 from math import inf
 from typing import Any, NoReturn, Protocol, final
+lazy from types import TracebackType
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -46,11 +47,12 @@ class Ask:
 
     __slots__ = (
         "abandoned", "cell", "deferred", "done", "error", "expires_at", "is_caller_running", "is_held", "message",
-        "parked", "sender", "serial", "task", "trace", "value",
+        "parked", "sender", "serial", "shared_traceback", "task", "trace", "value",
     )  # fmt: skip
 
     is_held: bool  # set only by `note_barrier`
     serial: int  # set only for remote asks
+    shared_traceback: TracebackType | None  # set only for an error that other callers may raise too
     trace: TracedMessage  # set only if the system has a tracer
 
     def __init__(self, message: object, sender: Cell | None, cell: Cell, expires_at: float = inf) -> None:
@@ -165,6 +167,8 @@ class Ask:
         error = self.error
         if error is not None:
             self.error = None
+            if hasattr(self, "shared_traceback"):  # It would otherwise grow by the frames of each earlier caller.
+                error.__traceback__, self.shared_traceback = self.shared_traceback, None
             try:
                 raise error
             finally:

@@ -13,6 +13,7 @@ from trio.lowlevel import enable_ki_protection
 
 from actors._errors import ActorCrashed, ActorStopped, combine_failures
 from actors._model.core._current import CURRENT_CALL
+from actors._model.core._execution import execution_of
 from actors._model.core._open_scopes import INNERMOST_SCOPE, close_open_scopes, handler_of
 from actors._model.core._raises import declared_errors, log_unreceived
 from actors._model.core._recovery import note_failed_handler, work_interrupted
@@ -256,5 +257,7 @@ def _fail(item: MessageEnvelope, error: BaseException) -> bool:
         return False
     is_awaited, ask.value = not ask.abandoned, FAILED_BY_HANDLER
     ask.count_if_late()
+    if execution_of(type(item[0])).batch_size:
+        ask.shared_traceback = error.__traceback__
     ask.fail(error)
     return is_awaited

@@ -1,5 +1,7 @@
 """Batched methods of a local actor."""
 
+import traceback
+
 import numpy
 import pytest
 import trio
@@ -160,3 +162,18 @@ async def test_a_crash_during_the_linger_keeps_the_items_for_the_next_instance(a
         writer = await (await system.supervise(one_for_one())).start(Child(Fragile, events := []))
         assert await ask_all(writer, [Writer.write(1), Writer.write(1)]) == [None, None]
     assert [rows for rows, _ in events] == [[1, 1]]
+
+
+async def test_the_traceback_of_a_failed_batch_has_no_frames_of_other_callers(actor_system):
+    writer, tracebacks = await actor_system.spawn(Writer, events := []), []
+
+    async def caller():
+        with pytest.raises(OSError, match="a bad item") as raised:
+            await writer.ask(Writer.double(13))
+        tracebacks.append([frame.name for frame in traceback.extract_tb(raised.tb)])
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(caller)
+    assert events == [[13] * 4]
+    assert [(names.count("caller"), names[-1]) for names in tracebacks] == [(1, "double")] * 4
