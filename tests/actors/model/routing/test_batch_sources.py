@@ -203,7 +203,8 @@ async def test_the_calls_fill_the_slots_and_batches_of_each_member(system, sourc
     began = trio.current_time()
     assert max(await pool.map(Wide.overlap, source([1] * 40))) == 5
     assert trio.current_time() - began == 4
-    assert set(await pool.map(Wide.size_of_batch, source(range(400)))) == {20}
+    sizes = await pool.map(Wide.size_of_batch, source(range(400)))
+    assert sizes.count(20) >= 400 - 2 * 19  # Only the last batch of each member may be partial.
     sizes = await pool.map(Wide.size_without_linger, source(range(8000)))
     assert max(sizes) == 500
     assert statistics.median(sizes) > 250  # A batch without a linger does not wait for a source that is a round behind.
