@@ -7,6 +7,7 @@ that ignores the reports stays correct, and merely has one window for all messag
 """
 
 from collections import Counter, deque
+from collections.abc import Callable
 from functools import lru_cache
 from typing import Final, final
 
@@ -24,7 +25,7 @@ from ._wire_names import wire_name
 MAX_PAUSED_CLASSES: Final = 1024
 """For one remote actor. Reports about further classes are ignored."""
 
-_name_of: Final = lru_cache(maxsize=256)(wire_name)
+_name_of: Final[Callable[[type[object]], str]] = lru_cache(maxsize=256)(wire_name)
 
 
 @final
