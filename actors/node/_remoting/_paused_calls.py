@@ -9,7 +9,7 @@ that ignores the reports stays correct, and merely has one window for all messag
 from collections import Counter, deque
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Final, final
+from typing import Any, Final, final
 
 from actors._errors import AskCycle
 from actors._model.core._deadlock import check_accepted_ask
@@ -25,7 +25,7 @@ from ._wire_names import wire_name
 MAX_PAUSED_CLASSES: Final = 1024
 """For one remote actor. Reports about further classes are ignored."""
 
-_name_of: Final[Callable[[type[object]], str]] = lru_cache(maxsize=256)(wire_name)
+_name_of: Final[Callable[[Any], str]] = lru_cache(maxsize=256)(wire_name)
 
 
 @final
