@@ -144,10 +144,13 @@ class ActorContext(Spawner, Generic[M_contra]):
         """Whether the actor should end its loops. Long-running handlers can poll this.
 
         It is true once the actor has been asked to stop, and in a shutdown. There it stays false while the actor's
-        parent or a later sibling has work, and while another actor needs this one.
+        parent or a later sibling has work, and while another actor needs this one. A streaming method is exempt,
+        because reading its stream may be that very work, except in a child process.
         """
         cell = self.cell_
         if cell.ending is not None or cell.system.shutdown_.intake.shows_stopping(cell):
+            return True
+        if cell.mailbox.is_gated and (call := call_of(cell)) is not None and call.execution.streams:
             return True
         return cell.target is not None and cell.target.must_end_handler_()
 

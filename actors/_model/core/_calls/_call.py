@@ -92,10 +92,13 @@ class RunningCall:
 
     def abandon(self) -> None:
         """Cancel the call unless it is shielded, because its caller has left."""
+        slots = self._calls.slots if self.execution.is_subscription else None
         if self._actor is not None and self._actor.cancel_abandoned and not self.handler.is_shielded:
             self.cell.system.interrupts.cancel(self.scope)
-            if self.execution.is_subscription and (slots := self._calls.slots) is not None:
+            if slots is not None:
                 slots.pause_for(self)
+        elif slots is not None:
+            slots.unread.add(self)
         if self.window is not None:
             self.window.wake()
 
@@ -182,7 +185,7 @@ class RunningCall:
     def _reply_to_batch(self, results: Any) -> None:
         values: list[object] | None = None
         if results is None:
-            values = [None] * len(self.items)
+            values = [None for _ in self.items]
         elif _is_sequence(results):
             values = list(results)
         if values is None or len(values) != len(self.items):

@@ -44,7 +44,7 @@ class Slots(MethodQueues):
 
     __slots__ = (
         "_cleanups", "_methods", "active", "calls", "cell", "context", "is_closed", "scopes", "subscriptions", "tasks",
-        "unstarted",
+        "unread", "unstarted",
     )  # fmt: skip
 
     def __init__(self, cell: Cell, calls: ActorCalls) -> None:
@@ -62,6 +62,8 @@ class Slots(MethodQueues):
         """Those of the latter that the message loop waits for."""
         self.subscriptions = 0
         """The running concurrent streams."""
+        self.unread: Final[set[RunningCall]] = set()
+        """Those of them that a shield lets finish without their consumer, so that they are ordinary work."""
         self.is_closed = False
         self._methods: dict[Execution, _MethodSlots] = {}
         self._cleanups = Cleanups(cell.mailbox)
@@ -74,7 +76,7 @@ class Slots(MethodQueues):
     @property
     def has_finite_work(self) -> bool:
         """Whether something other than a concurrent stream is running, or is about to."""
-        return self.active > self.subscriptions or bool(self._cleanups)
+        return self.active > self.subscriptions or bool(self._cleanups) or bool(self.unread)
 
     @property
     def may_start(self) -> bool:
@@ -217,6 +219,7 @@ class Slots(MethodQueues):
     def stream_ended(self, call: RunningCall) -> None:
         """Count the end of a concurrent stream."""
         self.subscriptions -= 1
+        self.unread.discard(call)
         if self._cleanups.remove(call):
             self.box.restore_fast_path()
             self.box.end_doze()

@@ -10,7 +10,7 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 import actors
-from actors import Actor, ActorStopped, Mailbox, MailboxFull, batched, method, open_system
+from actors import Actor, ActorStopped, Child, Mailbox, MailboxFull, batched, method, one_for_one, open_system
 from actors.tracing import OpenTelemetryTracer
 
 from ._runs import read_all
@@ -51,6 +51,50 @@ async def test_wait_idle_waits_for_calls_but_not_for_a_subscription(actor_system
             service.tell(Service.fetch(5))
         await actor_system.wait_idle()
         assert trio.current_time() - began == pytest.approx(10)
+
+
+class Feed(Actor):
+    @method(concurrent=2, shield=True)
+    async def export(self) -> AsyncIterator[int]:
+        for number in range(60):
+            yield number
+            await trio.sleep(1)
+
+    @method(concurrent=2)
+    async def follow(self) -> AsyncIterator[int]:
+        while not self.context.stopping:
+            yield 0
+            await trio.sleep(1)
+
+
+async def test_wait_idle_waits_for_a_shielded_stream_whose_consumer_has_left(actor_system):
+    feed, began = await actor_system.spawn(Feed), trio.current_time()
+    async with feed.stream(Feed.export()) as items:
+        await anext(items)
+    await actor_system.wait_idle()
+    assert trio.current_time() - began == pytest.approx(60)
+
+
+@pytest.mark.parametrize("is_sibling", [False, True])
+async def test_a_stream_sees_the_shutdown_although_its_consumer_needs_its_actor(autojump_clock, is_sibling):
+    class Follower(Actor):
+        @method
+        async def follow(self, feed: object) -> None:
+            async with feed.stream(Feed.follow()) as items:
+                async for _ in items:
+                    pass
+
+    async with open_system() as system:
+        if is_sibling:
+            supervisor = await system.supervise(one_for_one())
+            feed, follower = await supervisor.start(Child(Feed)), await supervisor.start(Child(Follower))
+        else:
+            feed = await system.spawn(Feed)
+            follower = await system.spawn(Follower, needs=[feed])
+        follower.tell(Follower.follow(feed))
+        await trio.sleep(1.5)
+    assert trio.current_time() < 3
+    assert system.report.is_healthy()
 
 
 async def test_a_dump_shows_the_oldest_call_and_counts_the_others(actor_system):
