@@ -13,6 +13,7 @@ objects. Each format evaluates all annotations, even `STRING`, and lets a field 
 
 import ast
 import builtins
+import gc
 import inspect
 import sys
 import typing
@@ -144,13 +145,21 @@ def annotations_of(owner: Any) -> dict[str, Annotation]:
         return {name: Annotation.of(value, owner) for name, value in values.items()}
     names = _bound_names(annotate)
     found = {name: Annotation(text, _Deferred(annotate, name, names), owner) for name, text in texts.items()}
-    # Keep what a decorator such as `dataclass` has evaluated, because a variable may have changed since, as in a loop.
-    if isinstance(owner, type) and (cached := vars(owner).get("__annotations_cache__")) is not None:
-        members = _members(owner, cached)
-        used = {name: _names_in(text) or annotate.__code__.co_names for name, text in texts.items()}
-        sees_member = {name for name in texts if not members.isdisjoint(used[name])}
-        return {name: found[name] if name in sees_member else Annotation.of(one, owner) for name, one in cached.items()}
-    return found
+    # Keep what a decorator has evaluated or assigned. A variable may also have changed since, as in a loop.
+    if (cached := _cached_annotations(owner)) is None:
+        return found
+    members = _members(owner, cached) if isinstance(owner, type) else set(_variables(annotate).get(_CLASS_BODY, ()))
+    used = {name: _names_in(text) or annotate.__code__.co_names for name, text in texts.items()}
+    sees_member = {name for name in texts if not members.isdisjoint(used[name])}
+    return {name: found[name] if name in sees_member else Annotation.of(one, owner) for name, one in cached.items()}
+
+
+def _cached_annotations(owner: Any) -> dict[str, Any] | None:
+    """Return `__annotations__` if Python has already evaluated it. A function has no attribute that tells."""
+    if type(owner) is not FunctionType:
+        return vars(owner).get("__annotations_cache__") if isinstance(owner, type) else None
+    others = set(map(id, (owner.__globals__, owner.__builtins__, owner.__kwdefaults__, vars(owner))))
+    return next((one for one in gc.get_referents(owner) if type(one) is dict and id(one) not in others), None)
 
 
 def inherited_annotations(cls: type[object]) -> dict[str, Annotation]:
@@ -308,13 +317,19 @@ def _is_bound(name: str, module: dict[str, Any]) -> bool:
     return name in module and type(module[name]) is not LazyImportType
 
 
+def _variables(annotate: Any) -> dict[str, Any]:
+    """Return the variables of enclosing scopes that a function uses, except those that are not assigned yet."""
+    found: dict[str, Any] = {}
+    for name, cell in zip(annotate.__code__.co_freevars, annotate.__closure__ or (), strict=True):
+        with suppress(ValueError):
+            found[name] = cell.cell_contents
+    return found
+
+
 def _bound_names(annotate: Any) -> dict[str, Any]:
     """Return the present values of the names that an `__annotate__` function uses, other than lazy imports."""
     code, module = annotate.__code__, annotate.__globals__
-    names = {name: module[name] for name in code.co_names if _is_bound(name, module)}
-    for name, cell in zip(code.co_freevars, annotate.__closure__ or (), strict=True):
-        with suppress(ValueError):  # The variable is not assigned yet.
-            names[name] = cell.cell_contents
+    names = {name: module[name] for name in code.co_names if _is_bound(name, module)} | _variables(annotate)
     members = names.pop(_CLASS_BODY, {})
     for name in code.co_names + code.co_freevars:
         if name in members and not _hides(name, members[name], names if name in names else module):

@@ -3,6 +3,7 @@
 import types
 import typing
 from contextlib import suppress
+from contextvars import ContextVar
 from typing import Annotated, Any, Final, TypeVar, Union, get_args, get_origin
 
 _MAX_MEMBERS: Final = 4096
@@ -10,6 +11,9 @@ _MAX_MEMBERS: Final = 4096
 
 DEFINED_IN: Final = "__tenure_defined_in__"
 """An attribute of a message class that was derived from a method: the class that defines the method."""
+
+USES_DEFAULTS: Final = ContextVar("USES_DEFAULTS", default=True)
+"""Whether a type parameter without an argument has its default."""
 
 
 def is_alias(kind: object) -> bool:
@@ -83,7 +87,7 @@ def type_arguments(kind: Any) -> dict[Any, Any]:
 
 def _default_of(parameter: object) -> object:
     with suppress(Exception):  # The parameter then has no value, which is reported if it needs one.
-        if isinstance(parameter, TypeVar):
+        if isinstance(parameter, TypeVar) and USES_DEFAULTS.get():
             return parameter.__default__
     return typing.NoDefault
 

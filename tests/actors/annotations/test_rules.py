@@ -13,6 +13,7 @@ import trio
 from actors import Actor, Call, Inbox, InvalidSetting, MessageRefused, Request, handles, method
 from actors.app import App
 from actors.entities import Entity, open_entities
+from actors.testing import open_probe
 from tests.actors.node._pair import open_pair
 from transport.wire import ClassUnfit, Messages, MessageUnfit, NamesReceived, NamesSent
 
@@ -130,6 +131,52 @@ def test_a_variable_keeps_the_value_that_it_had_at_the_definition():
         classes += [Box, Keeper.put]
     for cls in classes[:2]:
         assert carry(cls(7)) == cls(7)
+
+
+def test_a_type_that_a_decorator_has_assigned_to_a_function_is_used():
+    def takes_days(function):
+        function.__annotations__["value"] = list[date]
+        return function
+
+    class Calendar:
+        def list(self): ...
+
+        @method
+        @takes_days
+        def add(self, value: str, *, note: str = "") -> None: ...
+
+    app, received = App("calendar", store="memory:"), []
+
+    @app.job
+    @takes_days
+    def plan(value, note: str = "") -> None:
+        received.append(value)
+
+    with app.testing(eager=True):
+        plan.enqueue_sync([DAY])
+    assert received == [[DAY]]
+    assert carry(Calendar.add([DAY])) == Calendar.add([DAY])
+
+
+def test_a_method_hides_no_type_although_a_decorator_has_evaluated_the_annotations():
+    def inspected(function):
+        typing.get_type_hints(function)
+        return function
+
+    class Calendar:
+        def date(self): ...
+
+        @method
+        @inspected
+        def add(self, day: date) -> None: ...
+
+    assert carry(Calendar.add(DAY)) == Calendar.add(DAY)
+
+
+@pytest.mark.parametrize("kind", [typing.Any, typing.Literal["tea"], int | typing.Literal["tea"]])
+async def test_a_probe_refuses_a_type_that_it_cannot_check(kind, actor_system):
+    with pytest.raises(TypeError, match="A probe requires classes"):
+        await open_probe(actor_system, kind)
 
 
 def test_an_expression_that_has_no_exact_text_keeps_its_value():
