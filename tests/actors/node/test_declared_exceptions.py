@@ -5,7 +5,7 @@ from uuid import UUID
 import pytest
 import trio
 
-from actors import ActorCrashed, ActorStopped, Child, one_for_one
+from actors import Actor, ActorCrashed, ActorStopped, Child, method, one_for_one
 from actors.node import RemoteFailure, in_process
 from actors.node._remoting import _declared_errors
 from actors.testing import eventually, open_test_system
@@ -148,3 +148,23 @@ async def test_child_process_keeps_its_state_and_no_exception_is_lost(caplog, tm
             nursery.cancel_scope.cancel()
         marker.unlink()
         await eventually(lambda: unreceived(caplog) == [OutOfStock, KeyError], within=60)
+
+
+async def test_plain_attribute_reaches_a_peer_that_cannot_evaluate_its_annotation(autojump_clock, monkeypatch):
+    class Late(Exception):
+        days: list[int]
+
+    class Courier(Actor):
+        @method(raises=Late)
+        def deliver(self) -> None:
+            error = Late()
+            error.days = [3]
+            raise error
+
+    at_sender = [_declared_errors.inherited_annotations(Late)]
+    monkeypatch.setattr(_declared_errors, "inherited_annotations", lambda _: at_sender.pop() if at_sender else {})
+    async with open_pair() as pair:
+        pair.b.export(await pair.there.spawn(Courier), "courier")
+        courier = await pair.a.find("courier", Courier, at="b")
+        assert (await outcome_of(courier.ask, Courier.deliver())).days == [3]
+    assert not at_sender
