@@ -159,7 +159,7 @@ def _cached_annotations(owner: Any) -> dict[str, Any] | None:
     if type(owner) is not FunctionType:
         return vars(owner).get("__annotations_cache__") if isinstance(owner, type) else None
     others = set(map(id, (owner.__globals__, owner.__builtins__, owner.__kwdefaults__, vars(owner))))
-    return next((one for one in gc.get_referents(owner) if type(one) is dict and id(one) not in others), None)
+    return next((one for one in gc.get_referents(owner) if id(one) not in others and one.__class__ is dict), None)
 
 
 def inherited_annotations(cls: type[object]) -> dict[str, Annotation]:
