@@ -229,7 +229,9 @@ class Execution:
         system, route, mailbox = self.system, self.program.route, self.mailbox()
         settings = {"max_restarts": 1000, "on": {Crash: self.program.on_crash}}
         if route == "pool":
-            strategy = one_for_all(**settings)
+            # A consumer that waits for a member that is down holds up a group restart until the supervisor's timeout.
+            has_inner = any(request.inner for requests in self.program.clients for request in requests)
+            strategy = (one_for_one if has_inner else one_for_all)(**settings)
             self.target = await system.pool(Worker, self.journal, size=2, strategy=strategy, mailbox=mailbox)
         elif route == "per_key":
             strategy = one_for_one(**settings)
