@@ -21,6 +21,7 @@ DIFFERS_FOR_CHECKERS = {"actors/django/_api.py", "actors/testing/_probe.py"}
 
 TESTS_OF_OLD_SPELLINGS = {
     "tests/actors/annotations/test_rules.py",
+    "tests/actors/annotations/test_stored_models.py",
     "tests/actors/app/test_unkept_results.py",
     "tests/actors/node/_pickled_actors.py",
     "tests/transport/wire/test_type_check.py",
