@@ -150,7 +150,9 @@ class Cell(TaskRecord):
         supervisor: ChildSupervisor | None,
         group: TaskGroup,
     ) -> None:
-        self.name, self.group, self.task = name, group, None  # `TaskRecord.__init__`, inlined to save a call
+        self.name: str = name  # These three lines are `TaskRecord.__init__`, inlined to save a call.
+        self.group: TaskGroup = group
+        self.task: trio.lowlevel.Task | None = None
         self.namespace: ChildNamespace = namespace
         self.system: SystemCore = namespace.system
         self.body: Body = body

@@ -136,9 +136,11 @@ class CallHandler:
     def __init__(
         self, call: Callable[[Any, Any], Any], execution: Execution, raises: ErrorClasses, is_shielded: bool
     ) -> None:
-        self.call = call
+        self.call: Callable[[Any, Any], Any] = call
         """Takes the actor and a message, or a list of them. Returns an awaitable, or the generator of a stream."""
-        self.execution, self.raises, self.is_shielded = execution, raises, is_shielded
+        self.execution: Execution = execution
+        self.raises: ErrorClasses = raises
+        self.is_shielded: bool = is_shielded
 
 
 @attrs.define(eq=False)

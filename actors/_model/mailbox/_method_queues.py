@@ -17,6 +17,7 @@ running call may need one of those, such as the tick that refills a rate limiter
 """
 
 from collections import deque
+from collections.abc import Callable
 from typing import Final, final
 
 from actors._errors import AskCycle
@@ -27,6 +28,7 @@ lazy from actors._model.core._reply import Ask
 from ._envelopes import SystemEnvelope, is_abandoned, timer_of, uncharge
 from ._notices import HeldNotices
 from ._queue import MessageQueue
+lazy from ._blocked_sends import BlockedSend
 lazy from ._envelopes import MessageEnvelope
 lazy from ._wakeups import DelayedWakeups
 
@@ -38,6 +40,11 @@ class MethodQueue(MessageQueue):
     """The waiting calls of one method. It has the mailbox's limit and policy, but room for at least one batch."""
 
     __slots__ = ("capacity", "execution", "owner")
+
+    can_pop: bool
+    held: HeldNotices | None
+    on_drop: Callable[[], None] | None
+    waiting: deque[BlockedSend] | None
 
     def __init__(self, owner: MethodQueues, execution: Execution) -> None:
         super().__init__(owner.box.spec, owner.box.cell)

@@ -22,7 +22,7 @@ class ActorCalls:
     def __init__(self) -> None:
         self.running: Final[dict[RunningCall, None]] = {}
         """Oldest first."""
-        self.in_flight = 0
+        self.in_flight: int = 0
         """The number of their messages."""
         self.by_ask: Final[dict[Ask, RunningCall]] = {}
         """The calls that have an ask, except for batches, which no caller cancels."""
@@ -32,7 +32,7 @@ class ActorCalls:
         """The message class of the call that has failed this incarnation."""
         self.streams: Final[dict[Execution, dict[StreamAsk, None]]] = {}
         """The streams of each method that have neither ended nor been closed, oldest first."""
-        self.opened = 0
+        self.opened: int = 0
         """The number of all such streams so far."""
 
     @property

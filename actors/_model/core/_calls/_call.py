@@ -26,6 +26,7 @@ from lifecycle._util._exceptions import split_failure
 lazy from actors._model.core._blocking import BlockingCall
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._deadlock import BlockingWaits
+lazy from actors._model.core._execution import Execution
 lazy from actors._model.core._handlers import CallHandler
 lazy from actors._model.core._trace_hooks import trace_of
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
@@ -56,8 +57,8 @@ class RunningCall:
     ) -> None:
         self.cell: Final = cell
         self.handler: Final = handler
-        self.execution: Final = handler.execution
-        self.items = items
+        self.execution: Final[Execution] = handler.execution
+        self.items: list[MessageEnvelope] = items
         """The messages that have no answer yet."""
         self.kind: Final = type(items[0][0])
         self.scope: Final = scope

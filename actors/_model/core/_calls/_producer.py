@@ -51,11 +51,11 @@ class Window:
         self.call: Final = call
         self._half = (ahead + 1) // 2
         self._count = self._size = 0
-        self.open_marks = 0
+        self.open_marks: int = 0
         self.max_open: Final = int(ahead > 0)
-        self.slack = 0.0
+        self.slack: float = 0.0
         """`LINK_SLACK`, once an item has been serialized."""
-        self.is_waiting = False
+        self.is_waiting: bool = False
         """Whether the task of the call waits for an acknowledgment."""
 
     def count(self, size: int, /) -> bool:

@@ -31,11 +31,11 @@ class Reader:
         self.name: Final = "the caller" if (actor := current_cell()) is None else actor.path
         self.streams: Final[dict[StreamAsk, None]] = {}
         """Those that have not ended."""
-        self.users = 0
+        self.users: int = 0
         """The blocks that have not been left. At 0, the reader is never used again."""
-        self.nurseries = 0
+        self.nurseries: int = 0
         """The nurseries that were open at its latest read. It need not wait for their tasks before the next."""
-        self.is_reading = False
+        self.is_reading: bool = False
         """Whether a task of asyncio waits for an item."""
         self.agents: WeakSet[Task] | None = None
         """The Trio tasks that work for it, although they are not in its nurseries."""

@@ -51,20 +51,20 @@ class Slots(MethodQueues):
         super().__init__(cell.mailbox)
         self.cell: Final = cell
         self.calls: Final = calls
-        self.context = ContextTemplate()
+        self.context: ContextTemplate = ContextTemplate()
         """The actor's context variables, as they were between two handlers."""
-        self.tasks = 0
+        self.tasks: int = 0
         self.scopes: Final[set[trio.CancelScope]] = set()
         """The cancel scope of each task."""
-        self.active = 0
+        self.active: int = 0
         """The tasks that have a call, or have been woken to take one."""
-        self.unstarted = 0
+        self.unstarted: int = 0
         """Those of the latter that the message loop waits for."""
-        self.subscriptions = 0
+        self.subscriptions: int = 0
         """The running concurrent streams."""
         self.unread: Final[set[RunningCall]] = set()
         """Those of them that a shield lets finish without their consumer, so that they are ordinary work."""
-        self.is_closed = False
+        self.is_closed: bool = False
         self._methods: dict[Execution, _MethodSlots] = {}
         self._cleanups = Cleanups(cell.mailbox)
         calls.slots = self

@@ -29,6 +29,9 @@ class Demand(Ask):
 
     __slots__ = ("on_done",)
 
+    done: bool
+    is_caller_running: bool
+    task: Task | None
     on_done: Callable[[], None] | None
     """Wakes a consumer that has no Trio task."""
 
@@ -58,21 +61,24 @@ class StreamAsk(Ask):
         "source",
     )  # fmt: skip
 
+    done: bool
+    error: BaseException | None
+
     def __init__(self, message: object, sender: Cell | None, cell: Cell, reader: Reader) -> None:
         super().__init__(message, sender, cell)
         self.execution: Final = execution_of(type(message))
         self.items: Final[deque[tuple[Any, bool]]] = deque()
         """Each with whether it is marked."""
-        self.number = calls_of(cell).opened
+        self.number: int = calls_of(cell).opened
         """Its position among the streams from this actor."""
         self.flow: Flow | None = None
-        self.has_begun = False
+        self.has_begun: bool = False
         """Whether an item has arrived."""
-        self.owes_mark = False
+        self.owes_mark: bool = False
         """Whether the consumer has taken a marked item, and not asked for the next."""
         self.demand: Final = Demand(message, sender, cell)
         self.demand.done, self.demand.on_done = True, None
-        self.reader = reader
+        self.reader: Reader = reader
         self.source: TaskHandle[object] | None = None
         """The `start_soon` task that has opened it, if any."""
         self.on_end: Callable[[], None] | None = None
