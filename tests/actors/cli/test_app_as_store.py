@@ -168,7 +168,7 @@ def test_what_the_module_prints_stays_out_of_the_output(tmp_path):
     ],
 )
 async def test_an_invalid_value_is_blamed_on_its_source(shop, tenure, monkeypatch, variable, option, value):
-    monkeypatch.setattr("actors.cli._commands._log_level.configure_logging", lambda level: None)
+    monkeypatch.setattr("actors.cli._commands._run.configure_logging", lambda level: None)
     monkeypatch.setenv(variable, value)
     error = await tenure("run shop:app", status=2)
     assert (variable in error, option in error) == (True, False)

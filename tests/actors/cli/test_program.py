@@ -148,7 +148,7 @@ def test_keyboard_interrupt_exits_130(monkeypatch: pytest.MonkeyPatch, capsys: p
     def interrupted(_: object) -> int:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("actors.cli._program.run", interrupted)
+    monkeypatch.setattr("actors.cli.run", interrupted)
     assert main(["demo"]) == 130
     assert capsys.readouterr().err == "tenure: interrupted\n"
 
