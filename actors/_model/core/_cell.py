@@ -152,7 +152,7 @@ class Cell(TaskRecord):
     ) -> None:
         self.name: str = name  # These three lines are `TaskRecord.__init__`, inlined to save a call.
         self.group: TaskGroup = group
-        self.task: trio.lowlevel.Task | None = None
+        self.task = None
         self.namespace: ChildNamespace = namespace
         self.system: SystemCore = namespace.system
         self.body: Body = body
