@@ -72,13 +72,18 @@ CREATE TABLE tenure_entity_hosts (id text COLLATE "C" PRIMARY KEY, renewed bigin
 
 REPAIR: Final = Repair("tenure_entity_meta", FORMAT, _FORMAT_1 + _FORMAT_2, ROUTINES)
 
+_IN_STORE: Final = "pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"
+
 # Release 0.11.0 creates these if they are missing, which a role with only data privileges cannot do
 # (`test_the_release_runs_with_data_privileges_on_a_database_that_this_version_has_created`). This version does not look
 # for them, so they can go as soon as 0.11.0 need not run beside it.
 _UNUSED: Final = "tenure_entity_load", "tenure_entity_due"
-_CREATE_UNUSED: Final = "".join(f"CREATE FUNCTION {name}() RETURNS void LANGUAGE sql AS '';" for name in _UNUSED)
-
-_IN_STORE: Final = "pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = 'tenure_entity_meta'::regclass)"
+_CREATE_UNUSED: Final = "".join(  # Dropping the tables of a store leaves its routines.
+    f"""IF NOT EXISTS (SELECT FROM pg_proc WHERE proname = '{name}' AND {_IN_STORE}) THEN
+        CREATE FUNCTION {name}() RETURNS void LANGUAGE sql AS '';
+    END IF;\n"""
+    for name in _UNUSED
+)
 
 # New objects get the owner and the privileges of an old one, whoever migrates.
 _COPY_PRIVILEGES: Final = f"""
