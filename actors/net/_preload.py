@@ -13,10 +13,22 @@ PACKAGES: Final = ("actors", "lifecycle")
 """Packages with lazy exports."""
 
 MODULES: Final = (
+    "_tenure.lazy_names",
+    "actors._model.core._calls._batches",
+    "actors._model.core._calls._handler",
+    "actors._model.core._calls._readers",
+    "actors._model.core._calls._slots",
+    "actors._model.core._calls._stream",
+    "actors._model.core._calls._traced_stream",
+    "actors._model.core._calls._waits",
     "actors._model.core._idle._wait",
+    "actors._model.core._methods._options",
     "actors._model.core._trace_hooks",
     "actors._model.mailbox._budgeted",
     "actors._model.mailbox._traced",
+    "actors._model.routing._async_source",
+    "actors.aio._streams",
+    "actors.aio._waiting_readers",
     "decimal",
     "lifecycle._report._json",
     "lifecycle._report._render",

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.system
 WITHOUT_DESCRIPTORS = """
 import logging, resource, socket, sys
 import trio
-from actors import Actor, Call, Child, method, one_for_one, open_system
+from actors import Actor, Call, Child, batched, method, one_for_one, open_system
 from actors.net import Connection, listen
 
 class Hub(Actor[Call["Hub"]]):
@@ -22,6 +22,14 @@ class Hub(Actor[Call["Hub"]]):
     @method
     def crash(self) -> None:
         {}["é"] + 1
+
+    @method(concurrent=2)
+    async def count(self):
+        yield 1
+
+    @batched(2)
+    def double(self, numbers: list[int]) -> list[int]:
+        return [2 * number for number in numbers]
 
 class Busy(Connection[object]):
     is_ready = False
@@ -39,7 +47,9 @@ class Busy(Connection[object]):
         await hub.ask(Hub.defer())
         await hub.stop()
         hub.tell(Hub.crash())
-        await context.pool(Hub, size=1)
+        pool = await context.pool(Hub, size=1)
+        async with pool.stream(Hub.count()) as numbers:
+            assert await pool.map(Hub.double, numbers) == [2]
         str(context.system.dump())
         await self.write(b"done")
         context.nme
