@@ -24,6 +24,7 @@ from tests._postgres import sql
 pytestmark = pytest.mark.system
 
 ADVICE = "run `tenure migrate URL` as the schema's owner"
+UNUSED_ROUTINES = "tenure_entity_load", "tenure_entity_due"  # A new store has them only for release 0.11.0.
 
 # The name of each object, the statement that drops it, and all that a repair must bring back.
 POSTGRES_OBJECTS = """
@@ -129,10 +130,17 @@ def test_migrate_creates_each_dropped_object_and_names_it(tenure, url):
     complete = objects(url)
     assert len(complete) > 20
     for name, statement, _ in complete:
+        if name in UNUSED_ROUTINES:
+            continue
         execute(url, statement)
         assert tenure("migrate", url).count(name) == 1
         assert objects(url) == complete, name
     assert "Created" not in tenure("migrate", url)
+
+
+def test_a_store_without_the_unused_routines_needs_no_repair(tenure, database):
+    drop(database, *UNUSED_ROUTINES)
+    assert "Created" not in tenure("migrate", database)
 
 
 def test_the_json_output_of_a_repair_has_the_same_keys(tenure, url):
