@@ -27,7 +27,7 @@ ADVICE = "run `tenure migrate URL` as the schema's owner"
 UNUSED_ROUTINES = "tenure_entity_load", "tenure_entity_due"  # A new store has them only for release 0.11.0.
 
 # The name of each object, the statement that drops it, and all that a repair must bring back.
-POSTGRES_OBJECTS = """
+POSTGRES_OBJECTS = f"""
     SELECT relname::text,
         CASE WHEN indisprimary THEN format('ALTER TABLE %s DROP CONSTRAINT %s', indrelid::regclass, relname)
             ELSE 'DROP INDEX ' || relname END,
@@ -36,7 +36,7 @@ POSTGRES_OBJECTS = """
     UNION ALL
     SELECT proname, 'DROP ROUTINE ' || oid::regprocedure, concat(pg_get_functiondef(oid), proowner::regrole,
         ARRAY(SELECT unnest(coalesce(proacl, acldefault('f', proowner)))::text ORDER BY 1))
-    FROM pg_proc WHERE starts_with(proname, 'tenure_')
+    FROM pg_proc WHERE starts_with(proname, 'tenure_') AND proname NOT IN {UNUSED_ROUTINES}
     UNION ALL
     SELECT typname, format('DROP DOMAIN %s CASCADE', typname), typowner::regrole::text
     FROM pg_type WHERE typtype = 'd' AND starts_with(typname, 'tenure_')
@@ -130,8 +130,6 @@ def test_migrate_creates_each_dropped_object_and_names_it(tenure, url):
     complete = objects(url)
     assert len(complete) > 20
     for name, statement, _ in complete:
-        if name in UNUSED_ROUTINES:
-            continue
         execute(url, statement)
         assert tenure("migrate", url).count(name) == 1
         assert objects(url) == complete, name
@@ -139,7 +137,7 @@ def test_migrate_creates_each_dropped_object_and_names_it(tenure, url):
 
 
 def test_a_store_without_the_unused_routines_needs_no_repair(tenure, database):
-    drop(database, *UNUSED_ROUTINES)
+    sql(database, f"DROP FUNCTION {', '.join(UNUSED_ROUTINES)}")
     assert "Created" not in tenure("migrate", database)
 
 
