@@ -15,6 +15,7 @@ from typing import Self, final
 
 import trio
 
+from lifecycle._util._async_iterators import close_generator, throw_cancellation
 from lifecycle._util._blocking_marks import blocking_call
 
 from ._to_asyncio import AsyncioTask, start_on_asyncio
@@ -65,23 +66,10 @@ async def _read_directly[T](source: AsyncIterable[T]) -> AsyncGenerator[AsyncIte
         yield items
     except asyncio.CancelledError as cancelled:
         with suppress(StopAsyncIteration):
-            await _throw(items, cancelled)  # noqa: ASYNC102 (this is asyncio code)
+            await throw_cancellation(items, cancelled)  # noqa: ASYNC102 (this is asyncio code)
         raise
     finally:
-        await _close(items)  # noqa: ASYNC102
-
-
-async def _throw[T](items: AsyncIterator[T], cancelled: asyncio.CancelledError) -> T:
-    """Raise a cancellation at the generator's `yield`, because its own timeout or task group may be the cause."""
-    if not isinstance(items, AsyncGenerator):
-        raise cancelled
-    item: T = await items.athrow(cancelled)
-    return item
-
-
-async def _close(items: AsyncIterator[object]) -> None:
-    if isinstance(items, AsyncGenerator):
-        await items.aclose()
+        await close_generator(items)  # noqa: ASYNC102
 
 
 @final
@@ -169,7 +157,7 @@ class _AsyncioItems[T]:
                 raise
         finally:
             self._reading_task = None  # The end of the block must not interrupt the cleanup.
-            await _close(items)  # noqa: ASYNC102 (this is asyncio code)
+            await close_generator(items)  # noqa: ASYNC102 (this is asyncio code)
 
     async def _next_on_demand(self, items: AsyncIterator[T]) -> T:
         cancelled: asyncio.CancelledError | None = None
@@ -182,4 +170,4 @@ class _AsyncioItems[T]:
                 if self._is_closing or not self._items:
                     break  # noqa: ASYNC104
         self._demand.clear()
-        return await (anext(items) if cancelled is None else _throw(items, cancelled))
+        return await (anext(items) if cancelled is None else throw_cancellation(items, cancelled))

@@ -5,12 +5,14 @@ reads an item only for a task that is waiting, so nothing is read that has no ca
 """
 
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callable
+from collections.abc import AsyncIterable, AsyncIterator, Callable
 from itertools import count
 from typing import final
 
 import trio
 from trio.lowlevel import ParkingLot
+
+from lifecycle._util._async_iterators import close_generator, throw_cancellation
 
 
 @final
@@ -60,7 +62,7 @@ class AsyncSource[T]:
                     await self._read(items)
                 finally:
                     self._end()
-                    await _close(items)  # noqa: ASYNC102 (its scopes must exit first, even in a cancellation)
+                    await close_generator(items)  # noqa: ASYNC102 (its scopes must exit first, even in a cancellation)
         finally:
             self._end()
 
@@ -75,7 +77,7 @@ class AsyncSource[T]:
                 return
             self._is_reading = True
             try:
-                item = await (anext(items) if thrown is None else _throw(items, thrown))
+                item = await (anext(items) if thrown is None else throw_cancellation(items, thrown))
             except StopAsyncIteration:
                 return
             finally:
@@ -89,19 +91,3 @@ class AsyncSource[T]:
     async def _wait_for_taker(self) -> None:
         while not (self._takers or self._is_stopped):
             await self._feeder.park()
-
-
-async def _throw[T](items: AsyncIterator[T], cancelled: BaseException) -> T:
-    """Raise a cancellation at the generator's `yield`, because its own timeout or nursery may be the cause."""
-    if not isinstance(items, AsyncGenerator):
-        raise cancelled
-    item: T = await items.athrow(cancelled)
-    return item
-
-
-async def _close(items: AsyncIterator[object]) -> None:
-    if isinstance(items, AsyncGenerator):
-        try:
-            await items.aclose()
-        except* GeneratorExit:  # A nursery around the `yield` wraps it in a group.
-            pass

@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator
 
+import anyio
 import pytest
 import trio
 
@@ -205,6 +206,29 @@ async def test_on_asyncio_it_reads_and_closes_the_source_directly():
     with pytest.raises(TimeoutError):
         async with aio.iterate(limited()) as items:
             await asyncio.sleep(1000 * await anext(items))
+
+
+async def leave_a_generator_inside_a_task_group():
+    async def grouped():
+        try:
+            async with anyio.create_task_group():
+                yield 1
+        finally:
+            events.append("closed")
+
+    events = []
+    async with aio.iterate(grouped()) as items:
+        assert await anext(items) == 1
+    assert events == ["closed"]
+
+
+@on_asyncio
+async def test_on_asyncio_leaving_a_generator_inside_an_anyio_task_group_raises_nothing():
+    await leave_a_generator_inside_a_task_group()
+
+
+def test_on_trio_leaving_a_generator_inside_an_anyio_task_group_raises_nothing():
+    trio.run(leave_a_generator_inside_a_task_group)
 
 
 def test_a_virtual_clock_waits_for_a_read_but_not_for_an_idle_source():
