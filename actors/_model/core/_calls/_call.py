@@ -20,6 +20,7 @@ from actors._model.core._recovery import note_failed_handler, work_interrupted
 from actors._model.core._reply import FAILED_BY_HANDLER
 from actors._model.mailbox._envelopes import is_abandoned, uncharge
 from lifecycle._tasks._stack import task_stack
+from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exception_tree import leaves
 from lifecycle._util._exceptions import split_failure
@@ -85,11 +86,7 @@ class RunningCall:
 
     def encloses(self, task: trio.lowlevel.Task) -> bool:
         """Return whether the call cannot end while `task` is blocked, because that is its own or in its nurseries."""
-        while task is not self.task:
-            if task.parent_nursery is None:
-                return False
-            task = task.parent_nursery.parent_task
-        return self in self._calls.running
+        return self in self._calls.running and self.task in enclosing_tasks(task)
 
     def abandon(self) -> None:
         """Cancel the call unless it is shielded, because its caller has left."""
