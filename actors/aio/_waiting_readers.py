@@ -8,7 +8,7 @@ from actors._model.core._calls._readers import Reader, current_readers
 
 
 def waiting_readers() -> list[Reader]:
-    """Return the readers that cannot go on while the running task, of Trio or asyncio, is blocked."""
+    """Return the readers that cannot continue while the running task, of Trio or asyncio, is blocked."""
     readers = current_readers()
     if in_trio_task():
         return [reader for reader in readers if reader.waits_for(current_task())]

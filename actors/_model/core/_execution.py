@@ -1,4 +1,4 @@
-"""How the messages of a method are handled, if not one at a time and with one reply each."""
+"""The execution options of streaming, concurrent, exclusive and batched methods."""
 
 from typing import Final, final
 

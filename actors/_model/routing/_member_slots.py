@@ -1,4 +1,4 @@
-"""How many calls of `Pool.map` or `Pool.for_each` keep a member busy."""
+"""Compute the number of concurrent calls that `Pool.map` and `Pool.for_each` send to each member."""
 
 from actors._model.core._execution import PLAIN, Execution, execution_of
 from actors._model.core._message import Request

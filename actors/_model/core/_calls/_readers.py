@@ -42,7 +42,7 @@ class Reader:
         self.waits: BlockingWaits | None = None
 
     def add_agent(self, task: Task) -> None:
-        """Record that this reader cannot go on while `task` is blocked."""
+        """Record that this reader cannot continue while `task` is blocked."""
         self.agents = self.agents or WeakSet()
         self.agents.add(task)
 

@@ -33,7 +33,7 @@ lazy from ._actor_calls import ActorCalls
 
 
 def blocked_waiters(actor: Cell | None, task: Task) -> list[Waiter]:
-    """Return all that cannot go on while the running `task`, which belongs to `actor`, is blocked."""
+    """Return the waiters that cannot continue while the running `task`, which belongs to `actor`, is blocked."""
     waiters: list[Waiter] = [reader for reader in current_readers() if reader.streams and reader.waits_for(task)]
     if actor is not None:
         call = CURRENT_CALL.get()
@@ -99,7 +99,7 @@ def _is_held(ask: Ask | None) -> bool:
 
 def _slot_edges(calls: ActorCalls, execution: Execution, before: float) -> list[Edge]:
     edges: list[Edge] = []
-    # Stopping at the first call or stream that can go on keeps this fast for a method with thousands of slots.
+    # Stopping at the first call or stream that can continue keeps this fast for a method with thousands of slots.
     if calls.slots is not None and not calls.slots.has_free_slot(execution):
         blocked = tuple(takewhile(_may_be_blocked, (call for call in calls.running if call.execution is execution)))
         if len(blocked) == execution.concurrent:

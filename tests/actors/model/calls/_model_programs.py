@@ -46,12 +46,12 @@ class Request:
     patience: float = inf
     """The ticks after which it is cancelled."""
     is_detached: bool = False
-    """Whether the client goes on at once."""
+    """Whether the client continues without waiting for the outcome."""
     reads: float = inf
     """The items after which a consumer leaves."""
     read_ticks: int = -1
     inner: Request | None = None
-    """What a consumer does after its first item."""
+    """The request that a consumer makes after its first item."""
 
 
 @attrs.frozen
@@ -70,7 +70,7 @@ class Program:
 
 @attrs.define
 class Outcome:
-    """What the sender of a request saw. `issued` and `accepted` are positions in the `Journal`."""
+    """The result of a request, as its sender observed it. `issued` and `accepted` are positions in the `Journal`."""
 
     request: Request
     issued: int

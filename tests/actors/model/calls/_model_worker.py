@@ -23,7 +23,7 @@ class Declined(Exception):
 
 @attrs.frozen
 class Order:
-    """What a handler does for one message."""
+    """The actions of a handler for one message."""
 
     number: int
     """Positive for a client, negative for a timer, and 0 for an actor that asks itself."""

@@ -1,4 +1,4 @@
-"""What streams and calls do in a child process, beyond what every proxy does."""
+"""The behavior of streams and calls that is specific to child processes."""
 
 import os
 import signal
