@@ -74,6 +74,9 @@ class Mailbox:
     Only `wait` blocks. A dropped ask raises `MessageDropped`, and a dropped tell becomes a dead letter. Invalid
     settings raise `InvalidSetting`.
 
+    Without a budget, `wait` exceeds the limit for two kinds of senders that cannot wait: the hooks of a shutdown, and,
+    at the default limit, a burst of broadcasts; see `Topic.publish`.
+
     Example::
 
         async def collect(inbox: Inbox[str], seen: list[str]) -> None:

@@ -25,6 +25,7 @@ MODULES: Final = (
     "actors._model.core._methods._options",
     "actors._model.core._trace_hooks",
     "actors._model.mailbox._budgeted",
+    "actors._model.mailbox._bursts",
     "actors._model.mailbox._traced",
     "actors._model.routing._async_source",
     "actors.aio._streams",

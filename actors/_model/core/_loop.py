@@ -40,7 +40,7 @@ from typing import Literal, final
 
 import trio
 from outcome import Outcome
-from trio.lowlevel import RunVar, Task, checkpoint, current_clock, current_task
+from trio.lowlevel import RunVar, Task, cancel_shielded_checkpoint, checkpoint, current_clock, current_task
 
 from actors._model.mailbox._envelopes import NO_ITEM, MessageEnvelope
 from actors._model.mailbox._queue import NO_HANDLERS, MessageQueue
@@ -87,9 +87,10 @@ class TimeSlice:
 
     __slots__ = (
         "backlogs",
+        "bursts",
+        "charged_requests",
         "clock",
         "dispatcher",
-        "dropping_sends",
         "end",
         "is_postponing",
         "left",
@@ -120,8 +121,10 @@ class TimeSlice:
         self.end: float = 0.0
         self.step_began: float | None = None
         """The reading of `clock` by the ask that is taking a step, if any. It saves the receiver a reading."""
-        self.dropping_sends: int = 0
-        """The sends that have dropped a message since one of them yielded."""
+        self.charged_requests: int = 0
+        """The calls of `charge_request` since one of them yielded."""
+        self.bursts: set[MessageQueue] = set()
+        """The mailboxes that take broadcasts beyond their limit until the timers next run; see `mailbox._bursts`."""
         self.skips_yields: bool = True
         """Whether actors take the shortcuts that save a trip through the scheduler. `explore` needs those trips to pick
         another task, and the replays that users have stored count them."""
@@ -144,6 +147,16 @@ class TimeSlice:
         """Start a new slice. Call this after yielding to the scheduler, or after `Dispatcher.skip_round`."""
         self.left = self.messages
         self.end = self.clock() + self.seconds
+
+    async def charge_request(self) -> None:
+        """Count a `send` or `ask` that backpressure does not pace, and yield after a slice of them. Not cancellable.
+
+        A loop of such requests would starve every other task. This reads no clock, so that a short burst drops the
+        same messages in every run.
+        """
+        self.charged_requests = (self.charged_requests + 1) % self.messages
+        if not self.charged_requests:
+            await cancel_shielded_checkpoint()
 
 
 def run_has_backlog(woken: Task | None) -> bool:

@@ -27,6 +27,12 @@ class TracingMixin(_Base):
     def offer(self, item: MessageEnvelope) -> bool:
         return super().offer(with_trace(self.cell, item))
 
+    def offer_broadcast(self, item: MessageEnvelope, expects_gaps: bool = False) -> bool:
+        return super().offer_broadcast(item if self.closed else with_trace(self.cell, item), expects_gaps)
+
+    def overflow(self, item: MessageEnvelope) -> None:
+        super().overflow(with_trace(self.cell, item) if self.is_gated else item)
+
     async def send(self, item: MessageEnvelope) -> None:
         await super().send(with_trace(self.cell, item))  # capture the sender's context before it blocks
 

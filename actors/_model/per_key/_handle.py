@@ -9,7 +9,7 @@ from typing import Any, final
 
 import trio
 
-from actors._errors import ActorStopped
+from actors._errors import ActorStopped, MailboxFull
 from actors._model.core._start import start_cell
 from lifecycle._util._durations import to_seconds
 lazy from actors._model.core._calls._stream import Stream
@@ -76,13 +76,22 @@ class PerKey[K: Hashable, M]:
         self._table.recipient(key, msg).tell(msg)
 
     async def send(self, key: K, msg: M, /) -> None:
-        """Send `msg` to the actor of `key`, and wait if its mailbox is full. See `Ref.send`."""
-        ref = self._table.recipient(key, msg)
+        """Send `msg` to the actor of `key`, and wait if its mailbox is full. See `Ref.send`.
+
+        It also lets other tasks run once in 64 calls, because a loop over many keys may never fill a mailbox.
+        """
+        table = self._table
+        try:
+            ref = table.recipient(key, msg)
+        except MailboxFull:  # A retry needs a key to expire first.
+            await table.slice.charge_request()
+            raise
         while True:
             try:
-                return await ref.send(msg)
+                await ref.send(msg)
+                return await table.slice.charge_request()
             except ActorStopped as error:
-                if (successor := self._table.next_recipient(key, msg, ref, error)) is None:
+                if (successor := table.next_recipient(key, msg, ref, error)) is None:
                     raise
             ref = successor
 
@@ -93,7 +102,11 @@ class PerKey[K: Hashable, M]:
         `ActorStopped` with the cause.
         """
         table, left = self._table, timeout
-        ref = table.recipient(key, msg, True)
+        try:
+            ref = table.recipient(key, msg, True)
+        except MailboxFull:  # as in `send`
+            await table.slice.charge_request()
+            raise
         began, was_passed_on = 0.0 if timeout is None else table.clock(), False
         while True:
             try:

@@ -13,6 +13,7 @@ from actors._model.core._namespace import children_of
 from actors._model.core._runner._task import start_task
 from actors._model.core._start import new_cell, start_child_now
 lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._loop import TimeSlice
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
 lazy from actors._model.mailbox._queue import MessageQueue
@@ -45,6 +46,7 @@ class KeyTable:
         """The latest actor of each key, until it has terminated."""
         self.parent_ref: Ref[Any] = parent.ref
         self.clock: Callable[[], float] = parent.system.clock_
+        self.slice: TimeSlice = parent.system.slice
         self._parent_mailbox = parent.mailbox
         self._context = copy_context()
         body: object = settings.body
@@ -85,7 +87,7 @@ class KeyTable:
             return False
         box = self.recipient(key, item[0])._mailbox  # pyright: ignore[reportPrivateUsage]
         if not box.offer(item):
-            raise box.full_for(item)
+            box.overflow(item)
         return True
 
     @enable_ki_protection

@@ -10,7 +10,7 @@ Rejected: A router actor, as in Akka. Each message would cross two mailboxes, an
 # pyright: reportPrivateUsage=false
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager
 from datetime import timedelta
 from functools import cached_property
 from itertools import chain
@@ -307,17 +307,17 @@ class _PoolQueue(MessageQueue):
         return True
 
     def offer_quietly(self, item: MessageEnvelope) -> bool:
+        return (box := self._route_quietly(item)) is not self and box.offer_quietly(item)
+
+    def offer_broadcast(self, item: MessageEnvelope, expects_gaps: bool = False) -> bool:
+        return (box := self._route_quietly(item)) is not self and box.offer_broadcast(item, expects_gaps)
+
+    def _route_quietly(self, item: MessageEnvelope) -> MessageQueue:
         try:
-            box = self.route(item[0])
+            return self.route(item[0])
         except InvalidRoute:
             self.cell.dead_letter(item[0], item[1], "refused")
-            return False
-        return box is not self and box.offer_quietly(item)
-
-    def note_miss(self, message: object, sender: Cell | None) -> None:
-        with suppress(InvalidRoute):  # `offer_quietly` has recorded that.
-            if (box := self.route(message)) is not self:
-                box.note_miss(message, sender)
+            return self
 
     def accepts_late(self, item: MessageEnvelope) -> bool:
         return any(ref._mailbox.accepts_late(item) for ref in self._pool.members)

@@ -17,7 +17,7 @@ from trio.lowlevel import (
     in_trio_task,
 )
 
-from actors._errors import ActorStopped
+from actors._errors import ActorStopped, MailboxFull
 from actors._model.core._current import CANCELLABLE_TASK, current_cell
 from actors._model.core._deadlock import begin_ask, end_ask
 from actors._model.core._execution import execution_of
@@ -127,8 +127,9 @@ class Stream[T]:
         while True:
             try:
                 return await self._offer(ref)
-            except ActorStopped as error:
+            except (ActorStopped, MailboxFull) as error:
                 if (successor := self._successor_of(ref, error)) is None:
+                    await queue_of(ref).slice.charge_request()  # A retry needs the receiver to run first.
                     raise
             ref = successor
 
@@ -174,6 +175,8 @@ class Stream[T]:
             raise
         if box.is_gated:
             intake.limit_stream(ask)
+        if not ask.is_open:
+            await box.slice.charge_request()
 
     @enable_ki_protection
     def close_(self) -> None:
