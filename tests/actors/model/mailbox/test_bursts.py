@@ -202,7 +202,7 @@ async def test_send_from_outside_is_refused_once_a_shutdown_has_begun(autojump_c
     async with open_system() as system:
         topic = topic_of(await system.spawn(Sink, [], 1))
         await topic.send(Sink.slow(0))
-        system.request_shutdown()
+        system.drain()
         with pytest.raises(ActorStopped):
             await topic.send(Sink.slow(1))
 
