@@ -21,7 +21,7 @@ A request can arrive in any state, so each independent concern has a small state
 | `supervision` | Has the supervisor dealt with this incarnation?   | `halt`, the supervisor, `_runner`               |
 | `signal`      | Why must the message loop return?                 | any request; reset by `_runner`                 |
 | `decision`    | While *restarting*: what happens next?            | `decide`, `restart`, `_runner`                  |
-| `shortfall`   | Why is the shutdown report unhealthy?             | `cleanup_timed_out`, `add_loss`                 |
+| `shortfall`   | Why is the shutdown report unhealthy?             | `cleanup_timed_out`, `Losses.record`            |
 
 The last two are in `Cell.recovery`, because most actors never need them.
 """

@@ -117,7 +117,7 @@ class DeferredMessages:
             ask.fail(NoReply(path, message) if cause is None else ActorCrashed(path, message, cause))
         self.replies.clear()
         if unanswered and cell.system.is_shutting_down_:
-            cell.system.note_dropped_(f"requests to {cell.path} left without a reply", unanswered)
+            cell.system.losses.note(f"requests to {cell.path} left without a reply", unanswered)
         elif unanswered:
             event = "stopped" if cause is None else "restarts"
             cell.system.log_(

@@ -24,13 +24,11 @@ from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._text import describe_error
 from lifecycle._util._tracebacks import application_line
 
+from ._losses import CRASHED, INTERRUPTED_BY_CRASH, UNPROCESSED
 from ._message import Exit
 from ._restart_log import RestartLog
 lazy from ._cell import Cell
 lazy from ._cell_state import Shortfall, SupervisorDecision
-
-MAX_LOSS_KINDS = 5
-"""The report names the first few. Its notes count all dropped messages."""
 
 
 @attrs.frozen
@@ -83,13 +81,6 @@ class Recovery:
     losses: dict[tuple[str, str], int] | None = None
     """The number of lost items for each noun and detail, for the shutdown report."""
 
-    def add_loss(self, count: int, noun: str, detail: str = "") -> None:
-        """Make the shutdown report unhealthy, because the actor has lost `count` items. `noun` is in the singular."""
-        self.shortfall = "messages_left"
-        losses = self.losses = self.losses or {}
-        if (noun, detail) in losses or len(losses) < MAX_LOSS_KINDS:
-            losses[noun, detail] = losses.get((noun, detail), 0) + count
-
 
 def recovery_of(cell: Cell) -> Recovery:
     """Return `cell.recovery`, creating it on first use."""
@@ -138,6 +129,7 @@ def fail_incarnation(cell: Cell, handling: type[object] | None = None) -> Exit:
     """Fail the current message with the recorded failures, and return the exit. Queued messages are kept."""
     cell.mailbox.inline = NO_HANDLERS
     cause = combine_failures(cell.failures or [])
+    is_raised_by_handler = handling is not None
     if cell.calls is not None:
         handling, cell.calls.crashed_in = handling or cell.calls.crashed_in, None
     record_crash(cell, cause, None if handling is None else handling.__qualname__)
@@ -151,7 +143,7 @@ def fail_incarnation(cell: Cell, handling: type[object] | None = None) -> Exit:
         if ask is not None:
             ask.fail(ActorCrashed(cell.path, message, cause))
         elif not isinstance(item, SystemEnvelope):
-            cell.dead_letter(message, sender, "crashed")
+            cell.dead_letter(message, sender, "crashed", CRASHED if is_raised_by_handler else INTERRUPTED_BY_CRASH)
     # An actor that cannot start reads nothing, so stale messages would count as its backlog forever. A shutdown keeps
     # them, because it must report what it cannot deliver.
     if cell.mailbox.arrivals is not None and not cell.system.is_shutting_down_:
@@ -225,24 +217,11 @@ def cleanup_timed_out(cell: Cell, name: str) -> None:
 
 def drain_failed(cell: Cell, unprocessed: int) -> None:
     """Record that a drain discards accepted messages, which makes the shutdown report unhealthy."""
-    recovery_of(cell).add_loss(unprocessed, "unprocessed message")
+    cell.system.losses.record(cell, UNPROCESSED, unprocessed)
     cell.system.log_(cell, logging.ERROR, "did not finish draining (unprocessed messages: %d)", unprocessed)
 
 
-def note_if_lost_in_crash(cell: Cell, message: object, *, is_killed: bool) -> None:
-    """Count a told message that the actor discards, if it or an ancestor has crashed or must restart."""
-    if cell.ending == "stop":
-        return
-    crashed = _crashed_ancestor(cell)
-    if crashed is not None or cell.halting or (cell.failures and not is_killed):
-        cell.system.dead_letters.note_loss_(cell, message, "crashed")
-    is_lost_in_shutdown = is_killed and cell.system.is_shutting_down_ and not cell.is_temporary
-    # A supervisor makes the crash itself healthy, so nothing else would show the loss in the report.
-    if crashed is not None and is_lost_in_shutdown and is_below_supervisor(crashed):
-        recovery_of(cell).add_loss(1, "message", f" in the crash of {crashed.path}")
-
-
-def _crashed_ancestor(cell: Cell) -> Cell | None:
+def crashed_ancestor(cell: Cell) -> Cell | None:
     """Return the nearest ancestor that has crashed or must restart."""
     killed: list[Cell] = []
     for each in islice(cell.lineage(), 1, None):

@@ -9,7 +9,8 @@ from functools import partial
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from actors._model.core._recovery import MAX_LOSS_KINDS, recovery_of
+from actors._model.core._losses import MAX_CAUSES
+from actors._model.core._recovery import recovery_of
 from lifecycle._util._text import counted
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._system_core import SystemCore
@@ -36,7 +37,7 @@ def postpone_losses(cell: Cell, keys: Cell) -> None:
         losses = _LOSSES[system] = Counter()
         system.group.at_stop(partial(_report, system, losses))
     for (noun, detail), count in lost.items():
-        if (kind := (keys.path, noun, detail)) in losses or len(losses) < MAX_LOSS_KINDS:
+        if (kind := (keys.path, noun, detail)) in losses or len(losses) < MAX_CAUSES:
             losses[kind] += count
 
 

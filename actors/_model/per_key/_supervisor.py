@@ -17,6 +17,7 @@ import trio
 
 from actors._errors import ActorStopped, ChildEnded
 from actors._model.core._deadlock import BlockingWaits, TrackedWait, stop_edges
+from actors._model.core._losses import KEY_NOT_RESTARTED, POLLER_NOT_RESTARTED
 from actors._model.core._recovery import decide, failed_in_handler, recovery_of, restart
 from actors._model.core._runner._task import run
 from actors._model.mailbox._envelopes import is_loss, timer_of
@@ -238,9 +239,9 @@ class KeySupervisor:
             cell.system.log_(cell, logging.ERROR, text, self.strategy.max_restarts, self.strategy.within, unprocessed)
         if not (cell.is_draining or self.is_draining_):  # The termination reports what a drain leaves.
             if lost := sum(is_loss(item) and item[2] is None for item in cell.unread()):  # An ask gets an error.
-                recovery_of(cell).add_loss(lost, "message", " of a key that was not restarted")
+                cell.system.losses.record(cell, KEY_NOT_RESTARTED, lost)
             if is_at_limit and self.is_poller:
-                recovery_of(cell).add_loss(1, "poller", " at its restart limit")
+                cell.system.losses.record(cell, POLLER_NOT_RESTARTED)
         for _, _, ask in cell.undelivered():  # The termination would fail them before it has an exit to show.
             if ask is not None:
                 ask.fail(ActorStopped(cell.path, exit_))

@@ -4,6 +4,7 @@ from math import inf
 
 import trio
 
+from actors._model.core._losses import CRASHED, REPEATED_CRASHES
 from actors._model.core._recovery import recovery_of
 lazy from actors._model.core._cell import Cell
 
@@ -16,8 +17,9 @@ MAX_PACE = 1.0
 def plan_restart_in_drain(cell: Cell, decision: Restart, strategy: Strategy) -> None:
     """Record when the child restarts, and whether its crash counts as a loss."""
     recovery, now, backoff = recovery_of(cell), trio.current_time(), strategy.backoff
-    if decision.is_loss:
-        recovery.add_loss(1, "more message", " after repeated crashes")
+    is_each_crash_reported = (CRASHED.noun, CRASHED.detail) in (recovery.losses or ())  # as it is after a signal
+    if decision.is_loss and not is_each_crash_reported:
+        cell.system.losses.record(cell, REPEATED_CRASHES)
     delay, (earlier_delay, earlier_handled) = decision.delay, recovery.last_restart
     if backoff is not None and backoff.paces_last_restarts_ and delay and cell.handled == earlier_handled:
         # It has handled nothing since its last restart. Only the last attempts before the deadline come faster.

@@ -278,5 +278,5 @@ class Router:
                 error = NotDelivered if is_unsent else DeliveryUnknown
                 why = "the entities were shut down" + (" after its handler had started" if call.has_started else "")
                 if not call.has_started:  # Otherwise its entity reports the turn.
-                    self._context.system.note_dropped_(f"requests to {call.entity[0]} left without a reply")
+                    self._context.system.losses.note(f"requests to {call.entity[0]} left without a reply")
                 self._give_up(call, error(path_of(call.entity), why))

@@ -1,6 +1,6 @@
 """Report a tell that was accepted, and then could not be copied to or from another process."""
 
-from actors._model.core._recovery import recovery_of
+from actors._model.core._losses import UNSERIALIZABLE
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._logs import get_logger
 lazy from actors._model.core._cell import Cell
@@ -11,7 +11,7 @@ _log = get_logger("tenure.actors.node")
 
 def count_as_lost(proxy: Cell) -> None:
     """Make the shutdown report unhealthy, because a message to or from the actor of `proxy` is lost."""
-    recovery_of(proxy).add_loss(1, "message", " that could not be serialized")
+    proxy.system.losses.record(proxy, UNSERIALIZABLE)
 
 
 def note_unsendable(proxy: Cell, recipient: Cell, message: object, sender: Cell | None, error: NotSerializable) -> None:
@@ -20,6 +20,4 @@ def note_unsendable(proxy: Cell, recipient: Cell, message: object, sender: Cell 
     count_as_lost(proxy)
     system = recipient.system
     report_caught(error, recipient.path, system)
-    if system.census is not None:
-        system.census.dead_letter(recipient)
-    system.dead_letters.add_without_advice_(recipient, message, sender, "refused")
+    system.losses.discard(recipient, message, sender, "refused", None)

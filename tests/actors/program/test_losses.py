@@ -113,7 +113,7 @@ async def broadcast(system, mailbox=None):
     ],
 )
 def test_a_lost_message_fails_only_a_batch(main, remedy):
-    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .* to /importer.*{remedy}"):
+    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .*, which /importer lost .*{remedy}"):
         actors.run(main)
     assert actors.run(main, service=True) is None
 

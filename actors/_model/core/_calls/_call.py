@@ -14,6 +14,7 @@ from trio.lowlevel import enable_ki_protection
 from actors._errors import ActorCrashed, ActorStopped, combine_failures
 from actors._model.core._current import CURRENT_CALL
 from actors._model.core._execution import execution_of
+from actors._model.core._losses import CRASHED, INTERRUPTED_BY_CRASH, Reason
 from actors._model.core._open_scopes import INNERMOST_SCOPE, close_open_scopes, handler_of
 from actors._model.core._raises import declared_errors, log_unreceived
 from actors._model.core._recovery import note_failed_handler, work_interrupted
@@ -130,11 +131,12 @@ class RunningCall:
             if failure is None:
                 raise
             self._handle_failure(failure)
+            self._report_unanswered(CRASHED)
             if rest is not None:
                 raise rest from None  # noqa: ASYNC104
         finally:
             if self.items:
-                self._report_unanswered()
+                self._report_unanswered(INTERRUPTED_BY_CRASH)
             if CURRENT_CALL.get() is self:  # An abandoned coroutine is closed in another context.
                 CURRENT_CALL.reset(token)
 
@@ -227,7 +229,7 @@ class RunningCall:
             ask.fail(ActorCrashed(self.cell.path, message, error))
         return False
 
-    def _report_unanswered(self) -> None:
+    def _report_unanswered(self, reason: Reason) -> None:
         """Account for the messages of a call that has crashed or was cancelled."""
         cell = self.cell
         restart_cause = cell.recovery.cause if cell.halting and cell.ending is None and cell.recovery else None
@@ -244,7 +246,7 @@ class RunningCall:
                 continue
             uncharge(item)
             if ask is None:
-                cell.dead_letter(message, sender, "crashed")
+                cell.dead_letter(message, sender, "crashed", reason)
 
 
 def _is_sequence(results: object) -> bool:

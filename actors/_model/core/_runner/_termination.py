@@ -15,6 +15,7 @@ from collections.abc import Awaitable
 import trio
 
 from actors._model.core._blocking import wait_for_calls
+from actors._model.core._losses import SPAWN_REFUSED
 from actors._model.core._recovery import (
     drain_failed,
     exit_with_failures,
@@ -220,7 +221,7 @@ def _propagate_failures(cell: Cell) -> None:
         return
     if _has_failed_to_spawn_in_shutdown(cell):
         if failed_in_handler(cell):
-            recovery_of(cell).add_loss(1, "message", " whose handler could not spawn an actor")
+            cell.system.losses.record(cell, SPAWN_REFUSED)
         return
     cell.namespace.child_failed(failures)
     if parent is not None and failed_in_handler(cell):
