@@ -112,6 +112,19 @@ class Tube(Queue):
         for text in texts:
             await self._client.put(text.encode(), ttr=10)
 
+    async def abandon(self, times):
+        """Reserve the first job and disconnect, like another client that crashes."""
+        for _ in range(times):
+            async with await self._served.connect() as client:
+                await client.watch("work")
+                await client.reserve()
+
+    async def kick(self):
+        """Return the number of buried jobs, and kick them."""
+        buried = (await self._client.stats_tube("work"))["current-jobs-buried"]
+        await self._client.kick(buried)
+        return buried
+
     async def outcome(self, name="work"):
         await self._client.use(name)
         stats, buried = await self._client.stats_tube(name), []

@@ -88,6 +88,24 @@ async def test_only_the_job_that_kills_the_process_is_given_up(queue, caplog, co
         assert (letter.fate.crashed, letter.fate.error, letter.fate.deliveries) == (True, "", max(3, max_deliveries))
 
 
+@pytest.mark.parametrize("queue", ["tube"], indirect=True)
+@pytest.mark.parametrize("last_delivery", ["crashes", "raises"])
+async def test_a_kicked_job_runs_however_often_it_has_crashed(queue, last_delivery):
+    async def fail(job):
+        raise KeyError
+
+    await queue.put("long")
+    await queue.abandon(times=25)
+    await crash(queue, Jobs(), 2 if last_delivery == "crashes" else 1)
+    process = await queue.start(fail)
+    await trio.sleep(10)
+    await process.shut_down()
+    assert await queue.kick() == 1
+    await queue.start(jobs := Jobs())
+    await trio.sleep(60)
+    assert (jobs.runs, await queue.outcome()) == (["long"], (0, []))
+
+
 async def test_isolation_begins_after_the_backoff(queue):
     """Meanwhile, new poison jobs crash the process without counting against the isolated one."""
     jobs = Jobs()
