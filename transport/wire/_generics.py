@@ -20,12 +20,14 @@ from ._annotations import (
     has_own_format,
     members,
     origin_of,
+    sent_fields,
 )
 from ._builtins import MAPS, SEQUENCES, pack
 from ._codec import TypeCodec
 from ._custom import nearest
 from ._invalid import TOO_DEEP
 from ._pydantic import is_model
+from ._size import check_size
 
 _unpack_variants: Final = msgspec.msgpack.Decoder(dict[str, msgspec.Raw]).decode
 
@@ -91,8 +93,14 @@ class _Other:
     """A second class in a union, so that instances are tagged and the reader may declare any union that has them."""
 
 
-def inferred_kind(value: object) -> Kind:
-    """Return the class of `value`, with type arguments that fit its fields. Raises `UnsupportedType`."""
+def inferred_kind(value: object, max_bytes: int) -> Kind:
+    """Return the class of `value`, with type arguments that fit its fields. Raises `UnsupportedType`.
+
+    It lists the items of all fields, so it first raises `ValueError` if one that is not `bytes` exceeds `max_bytes`.
+    """
+    for name in sent_fields(type(value)):
+        if not isinstance(field := getattr(value, name), bytes | bytearray | memoryview):
+            check_size(field, max_bytes)
     try:
         return _parameterized(type(value), [value])
     except RecursionError:

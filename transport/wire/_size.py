@@ -2,6 +2,9 @@
 
 Serializing it first would copy it, and msgspec crashes the process if that exhausts the memory. The count is a lower
 bound, so it refuses nothing that fits. It skips whatever the application's own code serializes, which may be smaller.
+
+A value that shares its parts is serialized with a copy for each reference, so a few lists can stand for terabytes. The
+count remembers the size of each large part, and therefore takes little time even then.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -19,22 +22,28 @@ NUMBERS: Final = frozenset({int, float, bool, type(None)})
 _NUMBER_ANNOTATIONS: Final = (int, float, bool, "int", "float", "bool")
 _STRINGS: Final = (str, bytes, bytearray, memoryview)
 _MANY_ITEMS: Final = 32
+_LARGE_PART: Final = 1000
+"""The size in bytes from which a part is remembered."""
+
+type _Known = dict[int, tuple[int, object]]
+"""The sizes of large parts by their ids. Each entry keeps its part alive, so that its id is not reused."""
 
 
-def check_size(value: Any, limit: int) -> None:
-    """Raise `ValueError` if the text, bytes and items of `value` alone take more than `limit` bytes."""
+def check_size(value: Any, limit: int) -> int:
+    """Return the bytes that the text, bytes and items of `value` alone take. Raises `ValueError` above `limit`."""
     if (cls := type_of(value)) is str and len(value) <= limit:
-        return
+        return len(value)
     try:
-        parts_of = _parts_getter(cls)
-        left = _subtract((value,) if parts_of is None or cls is list or cls is dict else parts_of(value), limit)
+        parts_of = _parts_getter(cls) if _counted_fields(cls) else None
+        left = _subtract((value,) if parts_of is None else parts_of(value), limit, {})
     except Exception:  # The serializer explains it, as for a value that contains itself.
-        return
+        return 0
     if left < 0:
         raise ValueError(f"its size of at least {limit - left} bytes exceeds the limit of {limit} bytes")
+    return limit - left
 
 
-def _subtract_items(items: Collection[Any], left: int) -> int:
+def _subtract_items(items: Collection[Any], left: int, known: _Known) -> int:
     """Like `_subtract`, but without a loop in Python for many numbers, strings or instances of one class."""
     if len(items) >= _MANY_ITEMS:
         classes = set(map(type, items))
@@ -46,12 +55,12 @@ def _subtract_items(items: Collection[Any], left: int) -> int:
             left -= len(items)
             for name in _fields_with_size(cls):
                 if left >= 0:
-                    left = _subtract_items([*map(attrgetter(name), items)], left)
+                    left = _subtract_items([*map(attrgetter(name), items)], left, known)
             return left
-    return _subtract(items, left)
+    return _subtract(items, left, known)
 
 
-def _subtract(values: Iterable[Any], left: int) -> int:
+def _subtract(values: Iterable[Any], left: int, known: _Known) -> int:
     """Return `left` less the size of the values' contents. Stops counting when that is negative."""
     for value in values:
         cls = type_of(value)
@@ -60,14 +69,19 @@ def _subtract(values: Iterable[Any], left: int) -> int:
         elif cls not in NUMBERS:
             if left < 0:
                 break
-            if cls is list:
-                left = _subtract_items(value, left - len(value))
+            before = left
+            if known and id(value) in known:
+                left -= known[id(value)][0]
+            elif cls is list or cls is tuple:
+                left = _subtract_items(value, left - len(value), known)
             elif cls is dict:
-                left = _subtract_items(value.values(), _subtract_items(value, left - len(value)))
+                left = _subtract_items(value.values(), _subtract_items(value, left - len(value), known), known)
             elif (parts_of := _parts_getter(cls)) is not None:
-                left = _subtract(parts_of(value), left - 1)
+                left = _subtract(parts_of(value), left - (1 if _counted_fields(cls) else len(value)), known)
             elif issubclass(cls, _STRINGS) and nearest(type_of(value)) is None:
                 left -= len(value)
+            if before - left > _LARGE_PART:
+                known[id(value)] = before - left, value
     return left
 
 

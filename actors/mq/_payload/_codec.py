@@ -26,7 +26,6 @@ from ._entries import (
     read_scalar,
     take,
     write,
-    write_mapping,
     write_nested,
 )
 from ._typed import ObjectEntry, SerializedObject, TypedMessage, is_message_class, read_object, write_object
@@ -190,7 +189,7 @@ def _write_payload(payload: object, buffers: Buffers) -> tuple[int, object]:
             return FORMAT, _write_all("payload", values, buffers)
         except PayloadRefused:
             buffers.clear()
-        return EXTENDED_FORMAT, write_mapping(values, buffers)
+        return EXTENDED_FORMAT, write_nested(dict(values), buffers)
     if cls in (str, list, tuple, int, float, bool):
         return EXTENDED_FORMAT, write_nested(payload, buffers)
     try:

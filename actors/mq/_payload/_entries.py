@@ -4,7 +4,7 @@ An entry of format 1 is a mapping's value: inline, or a reference to an out-of-b
 whose leaves are None and the entries of format 1.
 """
 
-from collections.abc import Buffer, Iterable, Mapping
+from collections.abc import Buffer, Iterable
 from typing import Any, Final
 
 import msgspec
@@ -25,6 +25,12 @@ type Buffers = list[bytes | memoryview]
 
 MAX_DEPTH: Final = 64
 """The nesting limit. It is far below the recursion limit, so that a consumer can decode whatever was accepted."""
+
+MAX_REPEATED: Final = 16_000_000
+"""The most items that a payload may gain from copies of the lists, tuples and dicts that it refers to repeatedly."""
+
+_COUNT_FROM: Final = 1_000_000
+"""The `weight` at which the repeated items are counted. Counting them in every payload would slow down small ones."""
 
 _MIN_INT: Final = -(1 << 63)
 _MAX_INT: Final = (1 << 64) - 1
@@ -152,25 +158,55 @@ _OWN_VALUES: Final = frozenset({bool, int, float, str, type(None)})
 """The types of the entries that need no decoding."""
 
 
-def write_nested(value: Any, buffers: Buffers, path: _Path = ()) -> NestedEntry:
+class _MayBeHuge(Exception):
+    """The `weight` of a container has passed `_COUNT_FROM`."""
+
+
+def write_nested(value: Any, buffers: Buffers) -> NestedEntry:
     """Encode a value, appending large data to `buffers`. Raises `PayloadRefused` with the path of an invalid value."""
+    try:
+        return _write_part(value, buffers, (), 1)
+    except _MayBeHuge:
+        buffers.clear()
+    sizes: dict[int, tuple[int, int]] = {}
+    repeated = _count_items(value, sizes, 0) - sum(own for _, own in sizes.values())
+    if repeated > MAX_REPEATED:
+        problem = f"its repeated lists, tuples and dicts would be copied to {repeated:,} items"
+        raise PayloadRefused(None, f"{problem}, but the limit is {MAX_REPEATED:,}; include each of them once")
+    return _write_part(value, buffers, (), 0)
+
+
+def _count_items(value: Any, sizes: dict[int, tuple[int, int]], depth: int) -> int:
+    """Return the items of a container at all levels. `sizes` gets that number and the length of each, by its id."""
+    if id(value) not in sizes:
+        sizes[id(value)] = 0, 0  # `_write_part` refuses a value that contains itself.
+        items = () if depth > MAX_DEPTH else value.values() if type(value) is dict else value
+        inner = sum(_count_items(item, sizes, depth + 1) for item in items if item.__class__ in (list, tuple, dict))
+        sizes[id(value)] = len(value) + inner, len(value)
+    return sizes[id(value)][0]
+
+
+def _write_part(value: Any, buffers: Buffers, path: _Path, weight: int) -> NestedEntry:
+    """`weight` is the product of the lengths of the containers around `value`, or 0 once the items have been counted.
+
+    A value with more than N innermost items has a weight above N somewhere among its first N.
+    """
     if len(path) > MAX_DEPTH:
         raise PayloadRefused(_format_path(path[:3]), f"it contains itself or is nested over {MAX_DEPTH} levels deep")
     cls = value.__class__  # exact types only: a subclass, such as a named tuple, would not round-trip
     if cls is list or cls is tuple:
         items = list(value)
-        _replace_with_entries(items, enumerate(items), buffers, path)
+        _replace_with_entries(items, enumerate(items), buffers, path, weight * len(items))
         return SequenceEntry(items, cls is tuple)
     if cls is dict:
-        return write_mapping(value, buffers, path)
+        return _write_mapping(value, buffers, path, weight)
     try:
         return None if value is None else write(value, buffers)
     except UnsupportedValue as error:
         raise PayloadRefused(_format_path(path) if path else None, str(error)) from error
 
 
-def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = ()) -> DictEntry:
-    """Encode a mapping; see `write_nested`."""
+def _write_mapping(values: dict[str, object], buffers: Buffers, path: _Path, weight: int) -> DictEntry:
     for key in values:
         if type(key) is str and key.isascii():
             continue
@@ -179,12 +215,16 @@ def write_mapping(values: Mapping[str, object], buffers: Buffers, path: _Path = 
         except UnsupportedValue as error:
             raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, str(error)) from error
     items: dict[str, Any] = dict(values)
-    _replace_with_entries(items, items.items(), buffers, path)
+    _replace_with_entries(items, items.items(), buffers, path, weight * len(items))
     return DictEntry(items)
 
 
-def _replace_with_entries(container: Any, items: Iterable[tuple[Any, object]], buffers: Buffers, path: _Path) -> None:
+def _replace_with_entries(
+    container: Any, items: Iterable[tuple[Any, object]], buffers: Buffers, path: _Path, weight: int
+) -> None:
     """Encode the `items` of a list or dict in place. Most are their own entries, and a call would double their cost."""
+    if weight > _COUNT_FROM:
+        raise _MayBeHuge
     is_too_deep = len(path) >= MAX_DEPTH
     for step, item in items:
         if type(item) is str:
@@ -194,7 +234,7 @@ def _replace_with_entries(container: Any, items: Iterable[tuple[Any, object]], b
         else:
             is_own_entry = type(item) is float or type(item) is bool or item is None
         if is_too_deep or not is_own_entry:
-            container[step] = write_nested(item, buffers, (*path, step))
+            container[step] = _write_part(item, buffers, (*path, step), weight)
 
 
 def read_nested(entry: NestedEntry, buffers: Buffers, depth: int = 0) -> object:

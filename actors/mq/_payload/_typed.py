@@ -144,7 +144,9 @@ def _kind_of(value: object) -> object:
     if not getattr(type(value), "__parameters__", ()):
         return type(value)
     try:
-        return inferred_kind(value)
+        return inferred_kind(value, MAX_FIELD_BYTES)
+    except ValueError as error:
+        raise PayloadRefused(None, f"invalid {type(value).__name__}: {error}") from error
     except Exception as error:
         problem = f"cannot infer the type arguments of {type(value).__name__} ({error}); put a subclass that has them"
         raise PayloadRefused(None, problem) from error
