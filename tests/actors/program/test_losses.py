@@ -21,6 +21,8 @@ from actors import (
 )
 from actors.node import in_process
 
+from ._programs import interrupt, status_of
+
 
 class Importer(Actor[Call["Importer"]]):
     @method
@@ -99,23 +101,143 @@ async def broadcast(system, mailbox=None):
     assert [group.broadcast(number) for number in range(3)] == [1, 1, 0]
 
 
+async def first_only(inbox):
+    await anext(inbox)
+
+
+async def return_with_a_queue(system):
+    ref = await system.spawn(first_only, name="importer")
+    ref.tell(1)
+    ref.tell(2)
+    await ref.wait_stopped()
+
+
+async def tell_after_a_return(system):
+    ref = await system.spawn(first_only, name="importer")
+    ref.tell(1)
+    await ref.wait_stopped()
+    ref.tell(2)
+
+
+async def slow_sink(inbox):
+    async for _ in inbox:
+        await trio.sleep(0.01)
+
+
+async def return_before_a_child(system):
+    async def parent(inbox):
+        await anext(inbox)
+        child = await inbox.context.spawn(slow_sink)
+        await child.send(1)
+        await trio.sleep(0.001)
+        child.tell(2)
+
+    ref = await system.spawn(parent, name="importer")
+    ref.tell(0)
+    await ref.wait_stopped()
+
+
+class Reader(Actor):
+    @method
+    async def read(self, message: object) -> None:
+        self.context.start_soon(self.feed, message)
+        await trio.sleep(0.02)
+
+    async def feed(self, message):
+        await trio.sleep(0.01)
+        self.context.ref.tell(message)
+
+    @method
+    def line(self, text: str) -> None:
+        pass
+
+    @method
+    def tick(self) -> None:
+        pass
+
+
+async def tell_itself_in_a_drain(system, message=None):
+    ref = await system.spawn(Reader, name="importer")
+    ref.tell(Reader.read(message or Reader.line("last")))
+    await ref.drain()
+
+
 @pytest.mark.actor_system(unread_failures=(KeyError, MessageRefused))
 @pytest.mark.parametrize(
     ("main", "remedy"),
     [
         (crash, "raises="),
         (crash_in_the_shutdown, "raises="),
-        (crash_with_a_queue, "raises="),
+        (crash_with_a_queue, "keep_restarting"),
         (refuse, "Add a handler"),
         (publish, "larger Mailbox"),
         (publish_to_a_pool, "larger Mailbox"),
         (broadcast, "larger Mailbox"),
+        (return_with_a_queue, "call inbox.context.stop"),
+        (tell_after_a_return, "call inbox.context.stop"),
+        (return_before_a_child, "Await the child's drain"),
+        (tell_itself_in_a_drain, "wait_idle"),
     ],
 )
-def test_a_lost_message_fails_only_a_batch(main, remedy):
-    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .*, which /importer lost .*{remedy}"):
+def test_a_lost_message_is_logged_and_fails_only_a_batch(main, remedy, caplog):
+    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .*, which /importer.* lost .*{remedy}"):
         actors.run(main)
+    caplog.clear()
     assert actors.run(main, service=True) is None
+    assert "/importer" in caplog.text
+
+
+def test_a_loop_that_is_cut_fails_only_a_batch_although_its_message_has_no_data():
+    class Exporter(Actor):
+        @method
+        async def next_page(self) -> None:
+            await trio.sleep(0.001)
+            self.context.ref.tell(Exporter.next_page())
+
+    async def main(system):
+        (await system.spawn(Exporter)).tell(Exporter.next_page())
+
+    with pytest.raises(SystemExit, match="lost 1 message.* of a loop that the shutdown has ended"):
+        actors.run(main, shutdown_within=2)
+    assert actors.run(main, service=True, shutdown_within=2) is None
+
+
+@pytest.mark.actor_system(unread_failures=KeyError)
+@pytest.mark.parametrize(("restart", "status"), [("permanent", 1), ("temporary", 0)])
+def test_a_crash_that_loses_a_message_after_a_signal_fails_a_service(restart, status, capsys):
+    class Converter(Actor):
+        @method
+        async def convert(self) -> None:
+            await self.context.system.stopping.wait()
+            raise KeyError
+
+    async def main(system):
+        (await supervised(system, Converter, restart=restart)).tell(Converter.convert())
+        await interrupt(system)
+
+    assert status_of(main, service=True) == status
+    assert ("/importer lost 1 message in a crash" in capsys.readouterr().err) == bool(status)
+
+
+async def test_only_the_first_loss_of_an_actor_is_logged_and_a_flood_of_actors_is_limited(autojump_clock, caplog):
+    async def lose_messages(system):
+        ref = await system.spawn(first_only)
+        for number in range(3):
+            ref.tell(number)
+        await ref.wait_stopped()
+
+    async with actors.open_system() as system:
+        await lose_messages(system)
+        assert len(caplog.messages) == 1
+        assert "lost a message (int) because its function had returned" in caplog.text
+        for _ in range(30):
+            await lose_messages(system)
+        assert len(caplog.messages) == 10
+        assert "Other actors are not logged for up to a minute" in caplog.messages[-1]
+        await trio.sleep(60)
+        await lose_messages(system)
+        assert len(caplog.messages) == 11
+        assert system.dead_letters.count == 2 * 32
 
 
 @pytest.mark.actor_system(unread_failures=KeyError)
@@ -171,8 +293,42 @@ async def hear_of_gaps(system):
     await publish(system, subscribe=Topic.subscribe_lagged)
 
 
+async def stop_before_the_return(system):
+    async def collector(inbox):
+        await anext(inbox)
+        inbox.context.stop()
+
+    ref = await system.spawn(collector)
+    ref.tell(1)
+    ref.tell(2)
+    await ref.wait_stopped()
+    ref.tell(3)
+
+
+async def return_from_a_temporary_child(system):
+    ref = await supervised(system, first_only, restart="temporary")
+    ref.tell(1)
+    ref.tell(2)
+    await ref.wait_stopped()
+
+
+async def tick_in_a_drain(system):
+    await tell_itself_in_a_drain(system, Reader.tick())
+
+
 @pytest.mark.parametrize(
-    "work", [get_the_errors, declare_the_error, stop_with_a_queue, accept_gaps, reject_broadcasts, hear_of_gaps]
+    "work",
+    [
+        get_the_errors,
+        declare_the_error,
+        stop_with_a_queue,
+        accept_gaps,
+        reject_broadcasts,
+        hear_of_gaps,
+        stop_before_the_return,
+        return_from_a_temporary_child,
+        tick_in_a_drain,
+    ],
 )
 def test_a_loss_that_the_program_knows_of_leaves_a_batch_complete(work):
     async def main(system):
