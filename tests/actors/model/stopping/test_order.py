@@ -32,7 +32,7 @@ def simulate(root, durations):
         now = max(now, min([order.next_turn(TIMES), *(asked[step] + durations[step] for step in order.running)]))
         assert now < TIMES.deadline, "a step would never be asked"
         for step in [step for step in order.running if asked[step] + durations[step] <= now]:
-            order.finish(step)
+            order.finish(step, now)
         for step in order.advance(now, TIMES):
             assert step not in asked
             asked[step] = now
