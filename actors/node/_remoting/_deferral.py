@@ -30,19 +30,27 @@ class Deferral:
             return False
         if not self._has_begun:
             self._has_begun = True
-            self._check(set())
+            when_reply_is_slow(self._session, lambda: set(self._session.asks), self._end)
         return True
 
     def hold(self, answer: Callable[[], None]) -> None:
         """Keep the function that answers a deferred request, in case the deferral ends."""
         self._held.append(answer)
 
-    def _check(self, earlier: set[int]) -> None:
-        session = self._session
-        if not earlier.isdisjoint(session.asks):
-            self._has_ended = True
-            while self._held:
-                self._held.popleft()()
+    def _end(self) -> None:
+        self._has_ended = True
+        while self._held:
+            self._held.popleft()()
+
+
+def when_reply_is_slow(session: PeerSession, requests: Callable[[], set[int]], call: Callable[[], None]) -> None:
+    """Call `call` once one of the serial numbers that `requests` returns has been pending for a second or two."""
+
+    def check(earlier: set[int]) -> None:
+        pending = requests()
+        if not earlier.isdisjoint(pending):
+            call()
         elif session.lost is None:
-            pending = set(session.asks)
-            session.local.system.timers.call_after(_SLOW_REPLY, lambda: self._check(pending))
+            session.local.system.timers.call_after(_SLOW_REPLY, lambda: check(pending))
+
+    check(set())
