@@ -32,7 +32,7 @@ class Wallet(Entity[Deposit, int]):
 
 
 class Account(Wallet):
-    pass
+    stored_name = "Account"
 
 
 class Renamed(Wallet):
@@ -62,7 +62,7 @@ def failing(url):
 
 
 @pytest.mark.parametrize("message", [Deposit(100), Deposit(0, reminds=True)], ids=["state", "reminder"])
-async def test_renamed_class_is_reported_until_it_has_its_stored_name(url, caplog, message):
+async def test_a_replaced_type_is_reported_until_a_class_has_its_stored_name(url, caplog, message):
     async with (app := app_of(url, Wallet, Empty)).open():
         for key in "ab":
             await app.ref(Wallet, key).ask(message)

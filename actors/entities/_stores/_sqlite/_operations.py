@@ -27,6 +27,9 @@ class SqliteOperations:
         self._run: _Run = run
         self._clock: Callable[[], float] = clock
 
+    async def read_partitions(self) -> dict[str, tuple[int, str]]:
+        return await self._run("open", _queries.read_partitions)
+
     async def load(
         self, entities: Sequence[EntityId], requests: Sequence[RequestKey]
     ) -> tuple[dict[EntityId, StoredEntity], dict[RequestKey, StoredReply]]:
