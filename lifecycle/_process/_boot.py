@@ -5,6 +5,7 @@ need Tenure starts quickly. The arguments are the parent's release, the program'
 The first of those is a pipe with one line of JSON, and the second is the lifeline, which the parent only keeps open.
 """
 
+import faulthandler
 import fcntl
 import json
 import os
@@ -32,6 +33,8 @@ def main(release: str, program_path: str, *descriptors: str) -> None:
     for fd in inherited:
         os.set_inheritable(fd, False)  # A subprocess that held one would hide the death of this process.
     end_with(lifeline)
+    if sys.stderr is not None:  # pyright: ignore[reportUnnecessaryComparison]  # The parent may have closed it.
+        faulthandler.enable()  # The parent learns only the number of a fatal signal.
     loader = SourceFileLoader("tenure_program", program_path)
     loader.exec_module(program := module_from_spec(ModuleSpec(loader.name, loader)))
     with open(setup_fd, "rb") as pipe:

@@ -13,6 +13,7 @@ from . import _worker_main
 from ._child_process import ChildProcess
 from ._worker_main import BEGUN, HEADER
 lazy from ._connections import Connections
+lazy from ._log_settings import LogSettings
 
 
 class ReplyTooLarge(Exception):
@@ -54,11 +55,14 @@ class Worker:
         self._received = bytearray()
 
     @classmethod
-    async def start(cls, connections: Connections) -> Self:
-        """Start a worker whose calls can use `connections`. Raises `OSError`. Cancellation leaves no process behind."""
+    async def start(cls, connections: Connections, logs: tuple[int, LogSettings] | None = None) -> Self:
+        """Start a worker whose calls can use `connections`. Raises `OSError`. Cancellation leaves no process behind.
+
+        With `logs`, it sends its log records to that descriptor as soon as it has imported `logging`.
+        """
         requests, requests_fd = connections.pipe_to_child()
         replies, replies_fd = connections.pipe_from_child()
-        process = await ChildProcess.start(_worker_main, (requests_fd, replies_fd, main_script()), connections)
+        process = await ChildProcess.start(_worker_main, (requests_fd, replies_fd, main_script(), logs), connections)
         return cls(process, requests, replies)
 
     def submit(self, request: bytes) -> None:

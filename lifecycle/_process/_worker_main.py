@@ -18,6 +18,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
 from typing import Any, cast
 lazy from importlib.util import find_spec  # Most workers never need it.
@@ -51,7 +52,9 @@ class _NotPortable(Exception):
     """The call needs a function or class of the main script that this worker cannot get."""
 
 
-def main(requests_fd: int, replies_fd: int, script: tuple[str | None, str] | None) -> None:
+def main(
+    requests_fd: int, replies_fd: int, script: tuple[str | None, str] | None, logs: tuple[int, Any] | None
+) -> None:
     """Serve calls until the parent ends this worker, closes the request pipe or exits."""
     global _script
     _script = script
@@ -61,6 +64,10 @@ def main(requests_fd: int, replies_fd: int, script: tuple[str | None, str] | Non
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, stop_signals)
     os.register_at_fork(after_in_child=lambda: _close_in_child(requests_fd, replies_fd))
+    if logs is not None and "logging" in sys.modules:
+        _forward_logs(*logs)
+    elif logs is not None:
+        sys.meta_path.insert(0, _LoggingFinder(*logs))
     is_first = True
     while request := _receive_message(requests_fd):
         # Later calls are acknowledged at once, or one whose import kills a worker would be tried in every idle worker.
@@ -72,6 +79,37 @@ def main(requests_fd: int, replies_fd: int, script: tuple[str | None, str] | Non
             return
         _flush_output()
         _send(replies_fd, HEADER.pack(len(answer)) + answer)
+
+
+class _LoggingFinder:
+    """An import hook that forwards the log once a call imports `logging`. Importing that at the start would be slow."""
+
+    def __init__(self, fd: int, settings: Any) -> None:
+        self._logs = fd, settings
+
+    def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+        if name != "logging" or (spec := PathFinder.find_spec(name)) is None:
+            return None
+        loader: Any = spec.loader
+        execute = loader.exec_module
+
+        def exec_module(module: ModuleType) -> None:
+            del loader.exec_module
+            execute(module)
+            sys.meta_path = [finder for finder in sys.meta_path if finder is not self]  # A thread may be reading it.
+            _forward_logs(*self._logs)
+
+        loader.exec_module = exec_module
+        return spec
+
+
+def _forward_logs(fd: int, settings: Any) -> None:
+    # The parent may have found Tenure through a working directory that it has left.
+    sys.path.append(root := os.path.dirname(os.path.dirname(os.path.dirname(str(_BOOT.__file__)))))
+    try:
+        import_module("lifecycle._process._log_sender").forward_from_lane(fd, settings)
+    finally:
+        del sys.path[-1 - sys.path[::-1].index(root)]
 
 
 def _flush_output() -> None:

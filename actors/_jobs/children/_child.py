@@ -1,7 +1,6 @@
 """The functions that a worker calls in its child process: `load`, then `attempt` or `announce`, then `finish`."""
 
 import atexit
-import faulthandler
 import gc
 import inspect
 import linecache
@@ -27,6 +26,7 @@ from actors._jobs.client._on_demand import on_demand
 from actors._jobs.registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
 from actors._workers._handler import timeout_error
 from actors._workers._process import Attempt
+from lifecycle._process._log_sender import RecordSender
 from lifecycle._util._callables import name_of
 from lifecycle._util._imports import ordinary_imports
 from lifecycle._util._parse import backend_of, environment_variable
@@ -34,12 +34,11 @@ from lifecycle._util._tracebacks import TENURE
 from transport.wire._values import UnknownFields
 lazy from actors._jobs.client._route import Route
 lazy from actors._jobs.registry._definition import JobDefinition, Registry
+lazy from lifecycle._process._log_settings import LogSettings
 
 from ._calls import WorkerClient
 from ._errors import ErrorReport, report_error
 from ._interruption import Interruption
-from ._log_sender import RecordSender
-lazy from ._log_settings import LogSettings
 
 TIMEOUT_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGUSR2 + 5) - 5
 CANCEL_SIGNAL: Final[int] = getattr(signal, "SIGRTMAX", signal.SIGXCPU + 6) - 6
@@ -100,8 +99,6 @@ def load(setup: Setup, logs: LogSettings, log_fd: int, calls_fd: int) -> Content
     """Import the app, and return what it has or why that failed."""
     _handle_signals()
     os.register_at_fork(after_in_child=_restore_signals)
-    with suppress(AttributeError, OSError, RuntimeError, ValueError):  # There may be no standard error.
-        faulthandler.enable()
     with suppress(AttributeError):
         cast("Any", sys.stdout).reconfigure(line_buffering=True)  # A crash would lose the buffer.
     Imports.is_in_child = True
@@ -117,7 +114,8 @@ def load(setup: Setup, logs: LogSettings, log_fd: int, calls_fd: int) -> Content
     finally:
         Imports.is_in_child = False
     _handle_signals()  # The app's modules may have installed handlers that are meant for the worker.
-    _State.logs = RecordSender(log_fd, logs)
+    _State.logs = RecordSender(log_fd, CURRENT, is_updated=True)
+    _State.logs.adopt_after_imports(logs)
     if (app := APPS.get(setup.key)) is None:
         return Contents({}, [])
     route: Route = app._route

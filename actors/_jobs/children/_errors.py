@@ -5,15 +5,14 @@ deploy. The worker gets a copy with the same class name and text, which is a `Do
 """
 
 import signal
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from actors._errors import DoNotRetry
 from actors._jobs._retry import Retry
-from actors._jobs.registry._imports import MAIN, MAIN_ALIAS
+from lifecycle._process._log_exceptions import LoggedError, class_like
 from lifecycle._process._worker import RemoteTraceback
 from lifecycle._util._exception_tree import leaves, members
-from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable_lines
+from lifecycle._util._text import printable_lines
 from lifecycle._util._tracebacks import application_line, with_traceback_text
 
 MAX_MEMBERS: Final = 100
@@ -44,11 +43,9 @@ def report_error(error: BaseException) -> ErrorReport:
 
 
 def _report_one(error: BaseException) -> ErrorReport:
-    cls = type(error)
-    text = describe_error(error, MAX_DESCRIPTION).removeprefix(cls.__qualname__).removeprefix(":").lstrip()
+    module, name, text, *_ = LoggedError.of(error)
     retry = (getattr(error, "after", None), getattr(error, "counts", True)) if isinstance(error, Retry) else None
-    module = str(cls.__module__).replace(MAIN_ALIAS, MAIN)
-    return ErrorReport(module, cls.__qualname__, text, isinstance(error, DoNotRetry), retry)
+    return ErrorReport(module, name, text, isinstance(error, DoNotRetry), retry)
 
 
 def copy_error(report: ErrorReport) -> BaseException:
@@ -56,12 +53,12 @@ def copy_error(report: ErrorReport) -> BaseException:
     error: BaseException
     if report.members:
         inner: list[Any] = [copy_error(each) for each in report.members]
-        is_plain = report.module == "builtins"
-        error = (ExceptionGroup if is_plain else _class(report.module, report.name, ExceptionGroup))(report.text, inner)
+        cls = ExceptionGroup if report.module == "builtins" else class_like(report.module, report.name, ExceptionGroup)
+        error = cls(report.text, inner)
     elif report.retry is not None:
-        error = _class(report.module, report.name, Retry)(report.retry[0], counts=report.retry[1])
+        error = class_like(report.module, report.name, Retry)(report.retry[0], counts=report.retry[1])
     else:
-        error = _class(report.module, report.name, DoNotRetry if report.is_permanent else Exception)(report.text)
+        error = class_like(report.module, report.name, DoNotRetry if report.is_permanent else Exception)(report.text)
     vars(error)["text_"] = report.text
     if report.traceback:
         error.__cause__ = cause = RemoteTraceback(report.traceback)
@@ -77,13 +74,3 @@ def describe_exit(status: int | None) -> str:
     if status == -signal.SIGKILL:
         return f"was killed by {name}, possibly because it ran out of memory"
     return f"was killed by {name} ({signal.strsignal(-status)})"
-
-
-@lru_cache(maxsize=1000)
-def _class(module: str, name: str, base: type[Exception]) -> Any:
-    attributes = {"__module__": module, "__qualname__": name, "__str__": _text, "is_copy_": True}
-    return type(name.rpartition(".")[2], (base,), attributes)
-
-
-def _text(error: BaseException) -> str:
-    return str(vars(error)["text_"])

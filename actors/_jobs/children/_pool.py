@@ -10,7 +10,7 @@ cancellation before they are dead.
 import os
 import pickle
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 from math import inf
 from typing import Any, Final, Never, final
@@ -18,9 +18,12 @@ from typing import Any, Final, Never, final
 import trio
 
 from actors._errors import InvalidSetting
+from actors._jobs._current import CURRENT
 from actors._model.core._inbox import Inbox, refuse_until_stopped
 from leases._sql.sqlite._url import SqliteUrl
 from lifecycle._process._connections import Connections
+from lifecycle._process._log_receiver import RecordReceiver
+from lifecycle._process._log_settings import LogSettings, log_settings
 from lifecycle._process._pool import NoWorker, WorkerPool
 from lifecycle._process._worker import RemoteTraceback, ReplyTooLarge, Worker, encode_call
 from lifecycle._util._background import running
@@ -35,8 +38,6 @@ from . import _child
 from ._calls import serve_calls
 from ._child import Contents, Setup
 from ._errors import ErrorReport, copy_error, describe_exit
-from ._log_receiver import RecordReceiver
-from ._log_settings import LogSettings, log_settings
 
 # All in seconds.
 START_TIMEOUT: Final = 120.0
@@ -44,11 +45,8 @@ START_AGAIN_AFTER: Final = 5.0
 """After a failed start, attempts that find no child are refused for this long."""
 IDLE_TIMEOUT: Final = 90.0
 EXIT_TIMEOUT: Final = 5.0
-LOG_TIMEOUT: Final = 1.0
-"""For the last log records of a child. Their thread then continues without it."""
 
 MAX_STARTING: Final = max(2, min(8, os.cpu_count() or 1))
-MAX_LOG_THREADS: Final = 100
 MAX_REPLY_BYTES: Final = 16_000_000
 
 _PICKLE_ERRORS: Final = pickle.PickleError, AttributeError, ImportError, TypeError
@@ -115,7 +113,6 @@ class ChildPool(WorkerPool[JobProcess]):
         self._setup = Setup(imports.key, imports.for_child(), imports.script, store)
         self._first: Contents | None = None
         """The contents that the first child has found. The worker's own options can depend on more than the code."""
-        self._log_threads = trio.CapacityLimiter(MAX_LOG_THREADS)
 
     async def __call__(self, inbox: Inbox[Never], /) -> None:
         async with running(self._close_at_shutdown), self.open():
@@ -175,24 +172,20 @@ class ChildPool(WorkerPool[JobProcess]):
             log, log_fd = connections.socket_pair()
             calls, calls_fd = connections.socket_pair()
             child = await JobProcess.start(connections)
-        child.logs = RecordReceiver(log, self._log_threads)
+        child.logs = RecordReceiver(log, "tenure.app", CURRENT)
         child.started_at, child.ended = trio.current_time(), trio.Event()
-        reading = trio.CancelScope(shield=True)
-        with log, calls:
+        with calls:
             # `wait` kills the programs that the child leaves if it dies during its imports. They may hold its pipes.
-            async with running(
-                partial(child.logs.run, reading), partial(serve_calls, self._app, calls), child.process.wait
+            async with (
+                aclosing(child.logs),
+                child.logs.reading(),
+                running(partial(serve_calls, self._app, calls), child.process.wait),
             ):
                 try:
                     await self._load(child, (log_fd, calls_fd), start)
                     yield child
                 finally:
-                    try:
-                        await self._end(child)  # noqa: ASYNC102 (shielded)
-                    finally:
-                        with trio.CancelScope(relative_deadline=LOG_TIMEOUT, shield=True):
-                            await child.logs.drain()
-                        reading.cancel()
+                    await self._end(child)  # noqa: ASYNC102 (shielded)
 
     async def _load(self, child: JobProcess, fds: tuple[int, int], start: trio.CancelScope) -> None:
         """Let a new child import the app. Raises `NoWorker`."""

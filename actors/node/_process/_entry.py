@@ -7,8 +7,8 @@ from contextlib import suppress
 lazy from actors.node._process._main import Setup
 
 
-def main(link: int, setup: Setup) -> None:
-    """Run until the actor has stopped. `link` is the descriptor of the socket to the parent."""
+def main(link: int, log: int, setup: Setup) -> None:
+    """Run until the actor has stopped. `link` and `log` are the descriptors of sockets to the parent."""
     set_process_name(setup["name"])
     # What this import creates lives as long as the process, so collections would only slow the start.
     gc.disable()
@@ -17,7 +17,7 @@ def main(link: int, setup: Setup) -> None:
     gc.freeze()
     atexit.register(_prepare_exit)
     gc.enable()
-    run(link, setup)
+    run(link, log, setup)
 
 
 def _prepare_exit() -> None:

@@ -16,7 +16,7 @@ import pytest
 import sqlalchemy
 import urllib3
 
-from actors._jobs.children._log_values import portable_fields
+from lifecycle._process._log_values import portable_fields
 
 
 def logged(error):

@@ -1,6 +1,7 @@
-"""Describe the configuration of logging, so that a worker and its child can tell which parts they both have."""
+"""Describe the configuration of logging, so that a parent and its child can tell which parts they both have."""
 
 import logging
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
@@ -20,6 +21,27 @@ class LogSettings(NamedTuple):
 
     disable: int
     loggers: dict[str, LoggerSettings]
+
+    @staticmethod
+    def from_json(values: Any) -> LogSettings:
+        """Return the settings that JSON has turned into lists."""
+        disable, loggers = values
+        return LogSettings(disable, {name: LoggerSettings(*each) for name, each in loggers.items()})
+
+
+class SentRecord(NamedTuple):
+    """A log record, and the filters and handlers that the child has called itself."""
+
+    fields: dict[str, Any]
+    message: str
+    error: Any
+    """A `LoggedError` or None."""
+    context: object
+    filters: tuple[str, ...]
+    handlers: dict[str, list[str]]
+    """By logger, the keys of those that the parent also has."""
+    places: list[str]
+    """The result of `place_of` for each of the others."""
 
 
 def log_settings() -> LogSettings:
@@ -55,6 +77,16 @@ def code_key(value: Any) -> str:
 def filter_keys(owner: logging.Filterer) -> tuple[str, ...]:
     """Return the keys of the filters of a logger or handler."""
     return tuple(map(code_key, owner.filters))
+
+
+def place_of(handler: logging.Handler) -> str:
+    """Return the file or standard stream to which a handler writes, or nothing."""
+    if (file := vars(handler).get("baseFilename")) is not None:
+        return str(file)
+    stream = getattr(handler, "stream", handler)
+    if stream is sys.stderr or stream is sys.__stderr__:
+        return "<stderr>"
+    return "<stdout>" if stream is sys.stdout or stream is sys.__stdout__ else ""
 
 
 def handler_key(handler: logging.Handler) -> str:

@@ -1,6 +1,6 @@
-"""Take a logged exception apart in a child process, and rebuild it in the worker with its class and its data.
+"""Take a logged exception apart in a child process, and rebuild it in the parent with its class and its data.
 
-Design: The parts are the exception's arguments, attributes and slots. The worker puts them into a new instance without
+Design: The parts are the exception's arguments, attributes and slots. The parent puts them into a new instance without
 calling its constructor, which may have other parameters. Only a compiled class, such as Pydantic's `ValidationError`,
 has data that none of those show. Its own `__reduce__` is used instead.
 
@@ -11,7 +11,57 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
 from types import MemberDescriptorType, MethodDescriptorType
-from typing import Any
+from typing import Any, Final, NamedTuple
+
+from lifecycle._util._exception_tree import leaves, members
+from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable_lines
+from lifecycle._util._tracebacks import with_traceback_text
+
+lazy from ._worker_main import SCRIPT
+
+MAX_MEMBERS: Final = 100
+
+
+class LoggedError(NamedTuple):
+    """An exception as plain data, for a parent that cannot load its class. `members` has the leaves of a group."""
+
+    module: str
+    name: str
+    text: str
+    members: tuple[LoggedError, ...] = ()
+    traceback: str = ""
+
+    @staticmethod
+    def of(error: BaseException) -> LoggedError:
+        """Return the class and text of an exception."""
+        cls = type(error)
+        text = describe_error(error, MAX_DESCRIPTION).removeprefix(cls.__qualname__).removeprefix(":").lstrip()
+        return LoggedError(str(cls.__module__).replace(SCRIPT, "__main__"), cls.__qualname__, text)
+
+    def copy(self) -> BaseException:
+        """Return an exception with the same class name and text."""
+        cls = class_like(self.module, self.name, ExceptionGroup if self.members else Exception)
+        inner = [each.copy() for each in self.members]
+        error: BaseException = cls(self.text, inner) if inner else cls(self.text)
+        vars(error)["text_"] = self.text
+        return error
+
+
+def describe_logged(error: BaseException) -> LoggedError:
+    """Describe an exception with its members and traceback."""
+    inner = tuple(map(LoggedError.of, leaves(error)[:MAX_MEMBERS])) if members(error) else ()
+    return LoggedError.of(error)._replace(members=inner, traceback=printable_lines(with_traceback_text(error)[1]))
+
+
+@lru_cache(maxsize=1000)
+def class_like(module: str, name: str, base: type[Exception]) -> Any:
+    """Return a class with these names, whose instances show their attribute `text_`."""
+    attributes = {"__module__": module, "__qualname__": name, "__str__": _show_text, "is_copy_": True}
+    return type(name.rpartition(".")[2], (base,), attributes)
+
+
+def _show_text(error: BaseException) -> str:
+    return str(vars(error)["text_"])
 
 
 def reduce_error(error: BaseException, copy: Callable[[Any], Any]) -> tuple[Any, ...]:
@@ -106,11 +156,8 @@ def with_text(error: BaseException, text: str) -> BaseException:
 
 @lru_cache(maxsize=1024)
 def _subclass_with_text(kind: type) -> type:
-    def show(error: BaseException) -> str:
-        return str(vars(error)["text_"])
-
     def reduce(error: BaseException) -> tuple[Any, ...]:  # A handler may pickle it, but cannot import this class.
-        return str, (show(error),)
+        return str, (_show_text(error),)
 
     def duplicate(error: BaseException, _memo: object = None) -> BaseException:  # `copy` would use `reduce`.
         return _rebuild(type(error), error.args, vars(error), _slots_of(error))
@@ -118,5 +165,5 @@ def _subclass_with_text(kind: type) -> type:
     if type(kind) is not type or any("__init_subclass__" in vars(base) for base in kind.__mro__[:-1]):
         raise TypeError(f"Subclassing {kind.__qualname__} would run code of the application")
     names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
-    methods = {"__str__": show, "__reduce__": reduce, "__copy__": duplicate, "__deepcopy__": duplicate}
+    methods = {"__str__": _show_text, "__reduce__": reduce, "__copy__": duplicate, "__deepcopy__": duplicate}
     return type(kind.__name__, (kind,), {**names, **methods, "__slots__": ()})

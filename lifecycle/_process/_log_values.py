@@ -1,6 +1,6 @@
-"""Copy the values of a child process's log record for the worker. Logging must not change the job.
+"""Copy the values of a child process's log record for the parent. Logging must not change the program.
 
-The standard `QueueHandler` is not enough. It replaces a record's arguments and exception with text, which the worker's
+The standard `QueueHandler` is not enough. It replaces a record's arguments and exception with text, which the parent's
 filters and structured handlers cannot use, and it pickles the `extra` fields with whatever hooks they have.
 
 Invariants:
@@ -11,7 +11,7 @@ Invariants:
 
 Design: Plain data, and objects that consist of it such as data classes and models, travel as copies. An object that
 contains one with a hook or finalizer travels as text, and so does one whose pickle exceeds `MAX_OBJECT_BYTES`. Beyond
-`MAX_RECORD_DATA`, a placeholder takes a value's place. The worker also falls back to the text if it has not imported
+`MAX_RECORD_DATA`, a placeholder takes a value's place. The parent also falls back to the text if it has not imported
 the value's module, or if the copy prints differently. Exceptions have rules of their own, in `_log_exceptions`.
 """
 
@@ -29,6 +29,7 @@ from typing import Any, Final, final
 from lifecycle._util._text import try_format
 
 from ._log_exceptions import reduce_error, with_text
+lazy from ._worker_main import SCRIPT
 
 MAX_DEPTH: Final = 10
 MAX_OBJECT_BYTES: Final = 1_000_000
@@ -62,7 +63,7 @@ class _Copier:
         self.has_omitted = False
 
     def copy(self, value: Any, parents: tuple[int, ...] = ()) -> Any:
-        """Return a copy of which the worker loses only the parts that it cannot load."""
+        """Return a copy of which the parent loses only the parts that it cannot load."""
         kind: Any = type(value)  # pyright: ignore[reportUnknownVariableType]
         if value is None or kind in (int, float, bool):
             return value
@@ -177,7 +178,7 @@ def _package_of(function: object, owner: type) -> str:
 
 @final
 class _Packed:
-    """A value that is pickled separately from its record, so that the worker can fall back to its text."""
+    """A value that is pickled separately from its record, so that the parent can fall back to its text."""
 
     def __init__(self, data: bytes, text: str, representation: str) -> None:
         self._arguments = data, text, representation
@@ -207,6 +208,7 @@ class _Text(str):
 
 class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
+        module = "__main__" if module == SCRIPT else module
         if module not in sys.modules and module.partition(".")[0] not in sys.stdlib_module_names:
-            raise ImportError(module)  # After a deploy, its import would mix new code into the worker.
+            raise ImportError(module)  # After a deploy, its import would mix new code into the parent.
         return super().find_class(module, name)
