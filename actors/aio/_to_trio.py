@@ -1,13 +1,15 @@
 """Await Trio code from asyncio."""
 
-from collections.abc import Awaitable, Coroutine
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
 from inspect import isawaitable
 from typing import final
 
 import trio
-from trio.lowlevel import in_trio_task, spawn_system_task
+from trio.lowlevel import current_task, in_trio_task, spawn_system_task
 
 from actors._model.core._current import current_reader
+from lifecycle._runtime._block import CALLERS
 from lifecycle._util._fresh_context import fresh_context
 
 from ._guest import Completion, GuestRun
@@ -30,11 +32,13 @@ def discard(awaitable: object) -> None:
 class TrioTask[T]:
     """A Trio task owned by an asyncio task. It takes over one use of `run`, which `join` releases."""
 
-    __slots__ = ("_done", "_error", "_run", "_scope", "_value")
+    __slots__ = ("_done", "_error", "_run", "_scope", "_value", "task")
     _value: T
 
     def __init__(self, run: GuestRun, awaitable: Awaitable[T]) -> None:
         self._run = run
+        self.task: asyncio.Task[object] | None = asyncio.current_task()
+        """The owner, until the Trio task ends."""
         self._scope = trio.CancelScope()
         self._done = Completion(run.loop)
         self._error: BaseException | None = None
@@ -44,12 +48,21 @@ class TrioTask[T]:
             reader.add_agent(task)
 
     async def _main(self, awaitable: Awaitable[T]) -> None:
+        CALLERS[current_task()] = self
         try:
             with self._scope:
                 self._value = await awaitable
         except BaseException as exc:  # noqa: ASYNC103 (join raises it; here it would crash the whole run)
             self._error = exc
+        del CALLERS[current_task()]
+        self.task = None  # avoid a reference cycle between the owner and its exception
         self._done.set()
+
+    def watch_child_tasks(self) -> Callable[[], bool]:
+        """See `Caller`. A `TaskGroup` records its tasks in the call graph."""
+        graphs = (asyncio.capture_call_graph(each, limit=0) for each in asyncio.all_tasks(self._run.loop))
+        tasks = [graph.future for graph in graphs if graph and any(up.future is self.task for up in graph.awaited_by)]
+        return lambda: not all(each.done() for each in tasks)
 
     def cancel(self) -> None:
         self._scope.cancel()

@@ -91,7 +91,8 @@ class ServiceContext:
     def lanes(self) -> LaneSet:
         """The runtime's thread pools, bound to this component.
 
-        When the component stops, its new and queued calls are rejected. Running calls continue.
+        When the component stops, its new and queued calls are rejected. Running calls continue. The actors of a system
+        can use its three shared lanes until they have stopped, because they finish their work in its shutdown.
         """
         if self._lanes is None:
             self._lanes = self._runtime.resources.lanes.bind(self._group)

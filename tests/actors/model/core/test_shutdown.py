@@ -93,9 +93,9 @@ async def test_system_supports_stop_drain_and_kill(end: str, kind: str, log: lis
         getattr(system, end)()
         assert system.stopping.is_set()
         await system.wait_stopped()
-        await trio.lowlevel.checkpoint()
+        await trio.sleep(0.1)
         body_went_on = True
-    assert not body_went_on  # cancelled silently after all actors have stopped
+    assert body_went_on == (end != "kill")
     assert (handled, cell_of(ref).exit) == (log, Exit(kind))  # type: ignore[arg-type]
     assert system.report.reason == end
 

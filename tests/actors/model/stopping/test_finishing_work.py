@@ -514,10 +514,18 @@ async def test_task_that_fails_in_an_idle_actor_is_reported_and_costs_nobody_a_b
 
 @pytest.mark.actor_system(unread_failures=SystemStopped)
 async def test_handler_that_cannot_spawn_is_reported_and_costs_nobody_a_backlog(autojump_clock):
+    class SendsAtStop(Actor):
+        def __init__(self, recipient):
+            self.recipient = recipient
+
+        async def stopping(self, reason):  # Only the first phase lets a handler spawn.
+            self.recipient.tell(0)
+
     async with open_system() as system:
         await system.spawn(Store, disk := [], name="store")
         await system.spawn(Worker, 5, 1)
-        feed(await system.spawn(forward, lambda msg: system.spawn(Store, [])), 1)
+        late = await system.spawn(forward, lambda msg: system.spawn(Store, []))
+        await system.spawn(SendsAtStop, late)
     assert disk == list(range(5))
     assert "lost 1 message whose handler could not spawn an actor" in str(system.report).splitlines()[0]
 
