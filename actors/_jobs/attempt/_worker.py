@@ -20,9 +20,10 @@ from typing import Final, Never
 import trio
 
 from actors._jobs._current import CURRENT, JobAttempt, call_as
+from actors._jobs._result_waits import is_awaited_around
 from actors._jobs._retry import is_retry
 from actors._model.core._internals import core_of
-from actors._workers._base import QueueWorkerBase, WorkerRun
+from actors._workers._base import REFUSED_DELAY, QueueWorkerBase, WorkerRun
 from actors._workers._process import Attempt
 from lifecycle._util._background import running
 from lifecycle._util._error_observers import report_caught
@@ -31,12 +32,13 @@ from lifecycle._util._logs import get_logger
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from actors._model.core._context import ActorContext
+lazy from actors._model.core._system_core import SystemCore
 lazy from actors._store_context import StoreContext
 
 from ._attempts import Announcement, Runner, StoredCall, announcement_for, describe
 from ._hooked_call import HOOKED
 from ._last_run import RunRecorder
-from ._outcome import Outcome, decide, follows_signal, is_shutdown_error, may_be_outage
+from ._outcome import Outcome, decide, delay_after, follows_signal, is_shutdown_error, may_be_outage
 from ._pause_reports import report_pauses
 from ._stop_signals import STOP_WINDOW, last_stop_signal, program_signalled_at
 
@@ -116,8 +118,10 @@ class AttemptWorker[J](QueueWorkerBase[J]):
 
     def _decide(self, run: WorkerRun, job: J, attempt: Attempt, *, is_cancelled: bool = False) -> Outcome:
         """Return the outcome of an attempt that has raised. Call `_conclude` first."""
-        error, system = attempt.error, run.context.system
-        is_stopping = system.stopping.is_set() or core_of(system).nesting_.is_host_stopping
+        error, core = attempt.error, core_of(run.context.system)
+        is_stopping = _takes_no_more_jobs(core) or (
+            core.nesting_.is_outer_stopping and not is_awaited_around(self._stored(job).id, core)
+        )
         assert error is not None
         signalled_at = last_stop_signal()
         if is_stopping or signalled_at >= attempt.started_at:  # Otherwise a signal was meant only for its program.
@@ -130,6 +134,17 @@ class AttemptWorker[J](QueueWorkerBase[J]):
         return decide(
             self._job, failures, error, is_cancelled=is_cancelled, is_cut_short=is_cut_short, is_excused=is_excused
         )
+
+    def _delay(self, run: WorkerRun, job: J, attempt: Attempt, outcome: Outcome) -> float:
+        """Return the seconds from an attempt that has raised until the next."""
+        assert attempt.error is not None
+        core = core_of(run.context.system)
+        delay = delay_after(outcome, self._job, self._stored(job).failures, attempt, run.context.system.random)
+        # The app still works for the backlog of the system around it, so it would take the call again at once.
+        is_refused_again = core.nesting_.is_outer_stopping and not _takes_no_more_jobs(core)
+        if outcome == "interrupted" and is_refused_again and is_shutdown_error(attempt.error):
+            return max(delay, REFUSED_DELAY)
+        return delay
 
     async def _conclude(self, run: WorkerRun, job: J, attempt: Attempt, *, is_wanted: bool) -> None:
         """Announce the failure of an attempt, unless its job was cancelled or lost, which `is_wanted` denies."""
@@ -205,6 +220,10 @@ class AttemptWorker[J](QueueWorkerBase[J]):
     def _log_cancellation(self, job: J) -> None:
         described = self._described(job)
         call_as(described, partial(_log.info, "Job %s %s was cancelled.", self._job.name, described.id))
+
+
+def _takes_no_more_jobs(system: SystemCore) -> bool:
+    return system.stopping.is_set() or system.nesting_.is_host_stopping
 
 
 def _shown_name(job: JobDefinition, call: StoredCall) -> str:

@@ -12,6 +12,7 @@ import trio
 
 from actors._errors import InvalidSetting
 from actors._jobs._info import JobFailed, JobInfo, job_info, job_infos, stored_id
+from actors._jobs._result_waits import waiting_for
 from actors._jobs.table._control import JOB_STATES, START, WHOLE, JobControl, JobDetails, JobState, Position
 from actors._jobs.table._values import MAX_PAGE_BYTES
 from leases import LeasesError
@@ -90,7 +91,15 @@ async def set_paused(job: JobDefinition, is_paused: bool, control: JobControl) -
 
 
 async def result(route: Route, job: JobDefinition, id: str, within: float | timedelta | None, caller: Caller) -> Any:
-    """Wait for a job's result. Each look takes the route again, because the app may start or stop meanwhile."""
+    """See `Job.result`."""
+    with waiting_for(stored_id(id) if _is_possible(id) else ""):
+        return await _poll_result(route, job, id, within, caller)
+
+
+async def _poll_result(
+    route: Route, job: JobDefinition, id: str, within: float | timedelta | None, caller: Caller
+) -> Any:
+    """Each look takes the route again, because the app may start or stop meanwhile."""
     seconds = to_optional_seconds(within)
     if seconds is not None and not is_number(seconds, 0, allow_inf=True):
         raise InvalidSetting(f"timeout must be a timedelta, seconds or None (got {within!r})")

@@ -6,7 +6,6 @@ from typing import ClassVar, Final, final
 import trio
 
 from actors._jobs.attempt._attempts import Call, Runner, StoredCall, flag_cancelled, leave_for_another, still_running
-from actors._jobs.attempt._outcome import delay_after
 from actors._jobs.attempt._worker import AttemptWorker, worker_died
 from actors._jobs.registry._origin import Origins, OtherFunction
 from actors.mq import ChannelClient, ChannelNotFound, Message
@@ -128,7 +127,7 @@ class JobWorker(AttemptWorker[Message], ChannelWorker):
             await self._conclude(run, message, attempt, is_wanted=message.is_in_flight)
         finally:
             outcome = self._decide(run, message, attempt)
-            delay = delay_after(outcome, self._job, message.failures_, attempt, run.context.system.random)
+            delay = self._delay(run, message, attempt, outcome)
             if is_lost := not message.is_in_flight:
                 self._remember(run, message, attempt)
             elif outcome in ("retrying", "failed"):  # The channel has the same limit on failures.

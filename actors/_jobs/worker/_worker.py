@@ -26,6 +26,7 @@ from actors._jobs.table._values import ISOLATE_AFTER, Failure, Settlement
 from actors._model.core._inbox import Inbox, refuse_until_stopped
 from actors._workers._process import RUNS_ISOLATED, Attempt
 from lifecycle._util._fresh_context import template_context
+from lifecycle._util._struct import replace
 from lifecycle._util._text import printable, printable_lines
 from transport.wire._values import UnknownFields
 lazy from actors._jobs.registry._definition import JobDefinition
@@ -283,6 +284,8 @@ class JobWorker(AttemptWorker[Claim]):
         finally:
             outcome = self._decide(run, claim, attempt, is_cancelled=claim.cancellation is not None)
             settlement = settlement_of(outcome, self._job, claim.job, attempt, run.context.system.random)
+            if outcome == "interrupted":
+                settlement = replace(settlement, delay=self._delay(run, claim, attempt, outcome))
             self._counts.failed += outcome in ("retrying", "failed")
             if outcome == "failed":
                 self._finish(claim, settlement)

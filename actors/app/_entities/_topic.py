@@ -13,6 +13,7 @@ import trio
 
 from actors._errors import InvalidSetting
 from actors._jobs.registry._definition import check_name
+from actors._model.core._current import current_cell
 from actors.entities._for_app import MAX_KEY_BYTES, MAX_VALUE_BYTES, encode_text
 from transport.wire._values import ValueCodec, check_size
 lazy from actors._jobs.client._route import Route
@@ -79,6 +80,11 @@ class AppTopic[T]:
         its connection to the store, a message does not match the topic's type, or the app is stopping. To
         resynchronize, subscribe again, and then read the entity's state.
 
+        An app stops after the actors of a system that has entered it, so it cannot end their subscriptions by stopping.
+        Once that system is shutting down, each of them lasts for 2 s, or a quarter of its shutdown timeout if that is
+        less, so that its backlog can still wait for a message. A loop that subscribes again should check
+        `System.stopping`.
+
         Raises:
             RuntimeError: The app is not running in this process.
             SystemStopped: The app is stopping.
@@ -94,7 +100,7 @@ class AppTopic[T]:
             )
         subscriber = Subscriber(encoded, self._codec.decode, partial(running.bridge.call_soon, feed.warn_unreadable))
         try:
-            await running.bridge.call(partial(feed.join, subscriber))
+            await running.bridge.call(partial(feed.join, subscriber, current_cell()))
             yield subscriber
         finally:
             subscriber.abort()

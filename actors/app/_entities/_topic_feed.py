@@ -17,12 +17,14 @@ import trio
 
 from actors._errors import SystemStopped
 from actors._model.core._inbox import Inbox, refuse_until_stopped
+from actors._model.core._internals import core_of
 from actors._store_retry import CallRetry
 from actors.entities._for_app import decode_text
 from leases import Change, Changed, KeyValue, LeasesError
 from lifecycle._util._background import running
 lazy from actors._jobs.client._route import RunningApp
 lazy from actors._jobs.registry._definition import Registry
+lazy from actors._model.core._cell import Cell
 lazy from leases import WatchStream
 
 from ._topic_relay import batch_key, decode_batch
@@ -34,6 +36,8 @@ MAX_UNSENT: Final = 1000
 JOIN_TIMEOUT: Final = 30.0
 ADMISSION_PAUSE: Final = 0.005
 """Seconds between two groups, so that a steady stream of new subscribers cannot keep messages from the others."""
+SHUTDOWN_GRACE: Final = 2.0
+"""Seconds for which an actor can subscribe while the system around the app shuts down. A message takes up to one."""
 
 BURST: Final = 100
 BURST_PASSES: Final = 8
@@ -63,8 +67,11 @@ class TopicFeed:
         self._interrupt = trio.CancelScope()
         """Cancelled when a subscriber is waiting to be admitted."""
         self._problem = "the store does not respond"
+        self._nursery: trio.Nursery | None = None
+        self._limits: dict[Subscriber, trio.CancelScope] = {}
+        """The scope of each subscriber's `_end_in_shutdown`."""
 
-    async def join(self, subscriber: Subscriber) -> None:
+    async def join(self, subscriber: Subscriber, actor: Cell | None) -> None:
         """Return once `subscriber` will get every later message. Call `leave` afterward, also after an error."""
         system = self._app.system
         if not system.stopping.is_set():
@@ -76,8 +83,24 @@ class TopicFeed:
                 raise trio.TooSlowError(f"Cannot subscribe to {self._name} within {JOIN_TIMEOUT:g} s: {self._problem}")
         if system.stopping.is_set():
             raise SystemStopped(system.name)
+        if actor is not None and self._nursery is not None and core_of(system).nesting_.is_inside(actor.system):
+            self._limits[subscriber] = scope = trio.CancelScope()
+            self._nursery.start_soon(self._end_in_shutdown, subscriber, actor, scope)
+
+    async def _end_in_shutdown(self, subscriber: Subscriber, actor: Cell, scope: trio.CancelScope) -> None:
+        """The app stops after `actor`, so each would wait for the other.
+
+        Refusing its next subscription would crash it, and an unsupervised actor's crash kills every backlog.
+        """
+        with scope:
+            await actor.system.stopping.wait()
+            await trio.sleep(min(SHUTDOWN_GRACE, actor.system.within_ / 4))
+            subscriber.end()
+            self.leave(subscriber)
 
     def leave(self, subscriber: Subscriber) -> None:
+        if (scope := self._limits.pop(subscriber, None)) is not None:
+            scope.cancel()
         self._joining.pop(subscriber, None)
         if (group := self._subscribers.get(subscriber.key)) is not None:
             group.pop(subscriber, None)
@@ -95,9 +118,13 @@ class TopicFeed:
     async def _serve_until_shutdown(self) -> None:
         """Actors and jobs that subscribe stop before this actor does, so their iterations must end first."""
         try:
-            async with running(self._serve):
+            async with trio.open_nursery() as nursery:
+                self._nursery = nursery
+                nursery.start_soon(self._serve)
                 await self._app.system.stopping.wait()
+                nursery.cancel_scope.cancel()
         finally:
+            self._nursery = None
             for subscriber, admitted in self._joining.items():
                 subscriber.end()
                 admitted.set()

@@ -206,7 +206,8 @@ def test_the_context_ends_jobs_and_singletons_but_not_entities(shop_with, way):
     assert (taken, shop.events.count("finished"), shop.states().count("waiting")) == ([1, 2], 1, 4)
 
 
-def test_a_job_that_a_stopped_actor_refuses_keeps_its_attempt(shop_with):
+@pytest.mark.parametrize("way", WAYS)
+def test_a_job_that_a_stopped_actor_refuses_keeps_its_attempt(shop_with, way):
     async def ignore(inbox):
         async for _ in inbox:
             pass
@@ -223,7 +224,7 @@ def test_a_job_that_a_stopped_actor_refuses_keeps_its_attempt(shop_with):
             refused.set()
 
     async def main(system):
-        async with shop.opened(system, "entered with context"):
+        async with shop.opened(system, way):
             refs.append(await system.spawn(ignore))
             await refs[0].stop()
             (await system.spawn(slow)).tell(1)
@@ -238,7 +239,7 @@ def test_a_job_that_a_stopped_actor_refuses_keeps_its_attempt(shop_with):
         await audit()
 
     assert status_of(main, service=True) == 0
-    assert [job.state for job in late.list_sync()] == ["waiting"]
+    assert [job.state for job in late.list_sync()] in (["waiting"], ["scheduled"])
 
 
 @pytest.mark.parametrize("waits", [True, False])
