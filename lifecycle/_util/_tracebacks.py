@@ -13,7 +13,7 @@ from ._exception_tree import is_worker_traceback, leaves, members, related
 from ._text import MAX_TEXT, describe_error, error_text, printable, try_format
 
 TENURE: Final = frozenset({"actors", "leases", "lifecycle", "transport"})
-_LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
+LIBRARIES: Final = TENURE | {"trio", "outcome"} | sys.stdlib_module_names
 _LIBRARY_PATHS: Final = ("<", os.__file__.removesuffix("os.py"), __file__.rpartition("_util")[0])
 _FORMATTED_FRAME: Final = re.compile(r'^[ |]*File "(.+)", line (\d+), in (.+)$', re.MULTILINE)
 
@@ -31,7 +31,7 @@ def module_of(frame: FrameType) -> str:
 
 def is_library(frame: FrameType) -> bool:
     """Return whether `frame` belongs to Tenure, Trio or the standard library."""
-    return package_of(frame) in _LIBRARIES
+    return package_of(frame) in LIBRARIES
 
 
 def package_of(frame: FrameType) -> str:

@@ -70,7 +70,7 @@ def generated_fields(cls: Any) -> frozenset[str]:
 def is_constant_default(value: Any) -> bool:
     """Return whether `value`, which its class has made without arguments, would be the same at any other time."""
     has_fields = class_of(value.__class__) is not None
-    return (has_fields or _is_pure([value.__class__])) and not any(map(_has_generated_field, _contents_of(value)))
+    return (has_fields or _is_pure([value.__class__])) and not any(map(_has_generated_field, contents_of(value)))
 
 
 def _has_generated_field(value: Any) -> bool:
@@ -85,12 +85,12 @@ def _has_generated_field(value: Any) -> bool:
         return True
 
 
-def _contents_of(value: Any) -> Iterator[Any]:
+def contents_of(value: Any) -> Iterator[Any]:
     """Yield `value` and all that it contains. A default that is an instance was generated during an import."""
     yield value
     names = [name for name, _, _ in _fields(value.__class__)]
     for part in (*_items(value), *(getattr(value, name, None) for name in names)):
-        yield from _contents_of(part)
+        yield from contents_of(part)
 
 
 def _fields(cls: Any) -> list[tuple[str, Any, Any]]:
