@@ -19,9 +19,13 @@ from importlib.util import module_from_spec
 RELEASE = "0.11.0"
 """The version in `pyproject.toml`. An upgrade can replace this file under a running parent, which passes its own."""
 
+_tenure_parent_script = None
+"""The result of `main_script` in the parent. This module stays `__main__` until the program imports that script."""
+
 
 def main(release: str, program_path: str, *descriptors: str) -> None:
     """Call the `main` function of the program, with the arguments that the parent sends."""
+    global _tenure_parent_script
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore_signal)  # Terminals and service managers signal every process.
     if release != RELEASE:  # The parent's pickles name private classes and functions, which may have changed.
@@ -43,6 +47,7 @@ def main(release: str, program_path: str, *descriptors: str) -> None:
         return  # The parent has exited.
     setup = json.loads(line)
     sys.path[:], sys.argv[:] = setup["path"], setup["argv"]
+    _tenure_parent_script = setup["script"]
     if (tracker := setup["resource_tracker"]) is not None:
         # A tracker of the child's own would delete each `SharedMemory` that the child has opened when the child exits.
         vars(import_module("multiprocessing.resource_tracker"))["_resource_tracker"]._fd = tracker

@@ -16,6 +16,7 @@ from lifecycle._util._blocking_marks import blocking_call
 from lifecycle._util._thread_limit import on_thread_limit
 
 from . import _boot
+from ._main_script import main_script
 lazy from ._connections import Connections
 
 
@@ -45,7 +46,13 @@ class ChildProcess:
         """
         if (tracker := _duplicate_resource_tracker()) is not None:
             connections.inherited.append(tracker)
-        setup = {"path": _module_path(), "argv": _argv(), "resource_tracker": tracker, "arguments": arguments}
+        setup = {
+            "path": _module_path(),
+            "argv": _argv(),
+            "script": main_script(),
+            "resource_tracker": tracker,
+            "arguments": arguments,
+        }
         line = json.dumps(setup).encode() + b"\n"
         others = [*connections.inherited]
         setup_pipe, setup_fd = connections.pipe_to_child()

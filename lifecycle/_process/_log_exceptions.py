@@ -17,7 +17,7 @@ from lifecycle._util._exception_tree import leaves, members
 from lifecycle._util._text import MAX_DESCRIPTION, describe_error, printable_lines
 from lifecycle._util._tracebacks import with_traceback_text
 
-lazy from ._worker_main import SCRIPT
+from ._main_script import MAIN, MAIN_ALIAS
 
 MAX_MEMBERS: Final = 100
 
@@ -36,7 +36,7 @@ class LoggedError(NamedTuple):
         """Return the class and text of an exception."""
         cls = type(error)
         text = describe_error(error, MAX_DESCRIPTION).removeprefix(cls.__qualname__).removeprefix(":").lstrip()
-        return LoggedError(str(cls.__module__).replace(SCRIPT, "__main__"), cls.__qualname__, text)
+        return LoggedError(str(cls.__module__).replace(MAIN_ALIAS, MAIN), cls.__qualname__, text)
 
     def copy(self) -> BaseException:
         """Return an exception with the same class name and text."""

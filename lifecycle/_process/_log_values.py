@@ -29,7 +29,7 @@ from typing import Any, Final, final
 from lifecycle._util._text import try_format
 
 from ._log_exceptions import reduce_error, with_text
-lazy from ._worker_main import SCRIPT
+from ._main_script import MAIN, MAIN_ALIAS
 
 MAX_DEPTH: Final = 10
 MAX_OBJECT_BYTES: Final = 1_000_000
@@ -208,7 +208,7 @@ class _Text(str):
 
 class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
-        module = "__main__" if module == SCRIPT else module
+        module = MAIN if module == MAIN_ALIAS else module
         if module not in sys.modules and module.partition(".")[0] not in sys.stdlib_module_names:
             raise ImportError(module)  # After a deploy, its import would mix new code into the parent.
         return super().find_class(module, name)

@@ -2,7 +2,6 @@
 
 import os
 import pickle
-import sys
 from typing import Self
 
 import trio
@@ -62,7 +61,7 @@ class Worker:
         """
         requests, requests_fd = connections.pipe_to_child()
         replies, replies_fd = connections.pipe_from_child()
-        process = await ChildProcess.start(_worker_main, (requests_fd, replies_fd, main_script(), logs), connections)
+        process = await ChildProcess.start(_worker_main, (requests_fd, replies_fd, logs), connections)
         return cls(process, requests, replies)
 
     def submit(self, request: bytes) -> None:
@@ -124,16 +123,6 @@ class Worker:
         self._requests.close()
         self._replies.close()
         return status
-
-
-def main_script() -> tuple[str | None, str] | None:
-    """Return the name that `-m` was given, if any, and the file of `__main__`. Return None if it has no file."""
-    program = sys.modules["__main__"]
-    name, file = getattr(getattr(program, "__spec__", None), "name", None), getattr(program, "__file__", None)
-    if not isinstance(file, str) or file.startswith("<"):
-        return None
-    is_module = name not in (None, "__main__")  # A directory that is run as a script has the latter.
-    return (name if is_module else None), file
 
 
 def encode_call(module: str, qualname: str, args: tuple[object, ...]) -> bytes:

@@ -44,20 +44,14 @@ SCRIPT = "__mp_main__"
 _BOOT = sys.modules["__main__"]
 
 _forked = False
-_script: tuple[str | None, str] | None = None
-"""The result of `main_script` in the parent."""
 
 
 class _NotPortable(Exception):
     """The call needs a function or class of the main script that this worker cannot get."""
 
 
-def main(
-    requests_fd: int, replies_fd: int, script: tuple[str | None, str] | None, logs: tuple[int, Any] | None
-) -> None:
+def main(requests_fd: int, replies_fd: int, logs: tuple[int, Any] | None) -> None:
     """Serve calls until the parent ends this worker, closes the request pipe or exits."""
-    global _script
-    _script = script
     # Ignored and blocked signals survive exec, so they would be passed on to every program that a call starts.
     stop_signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     for number in stop_signals:
@@ -122,9 +116,12 @@ def _main_script() -> ModuleType:
     """Return the parent's main script, and import it if no call has. A script without a guard is never run."""
     if (program := sys.modules["__main__"]) is not _BOOT:
         return program  # An earlier call has imported it, or a job's child has done so in its own way.
-    if _script is None:
+    if (script := vars(_BOOT)["_tenure_parent_script"]) is None:
         raise _NotPortable(NO_SOURCE)
-    module, code = _compile_script(*_script)
+    try:
+        module, code = compile_script(*script)
+    except OSError as error:
+        raise _NotPortable(f"a worker cannot read the main script ({error}); {_MOVE_TO_MODULE}") from error
     if not _has_guard(code):
         raise _NotPortable(UNGUARDED)
     sys.modules["__main__"] = sys.modules[SCRIPT] = module
@@ -143,19 +140,20 @@ def _main_script() -> ModuleType:
     return module
 
 
-def _compile_script(name: str | None, file: str) -> tuple[ModuleType, CodeType]:
-    """Return an empty module for the main script, and its code. `name` is the argument of `python -m`, if any."""
+def compile_script(name: str | None, file: str) -> tuple[ModuleType, CodeType]:
+    """Return an empty module for the result of `main_script`, and its code. Raises `OSError`."""
     module = ModuleType(SCRIPT)
     module.__file__ = file
-    if name is not None and (spec := find_spec(name)) is not None:  # That also imports its packages.
+    if name == "__main__":  # The program is a directory or a zip archive.
+        spec = PathFinder.find_spec(name, [os.path.dirname(file)])
+    else:
+        spec = None if name is None else find_spec(name)  # That also imports its packages.
+    if spec is not None:
         loader: Any = spec.loader
         module.__spec__, module.__package__, module.__loader__ = spec, spec.parent, loader
         return module, loader.get_code(name)
-    try:
-        with open(file, "rb") as source:
-            return module, compile(source.read(), file, "exec", dont_inherit=True)
-    except OSError as error:
-        raise _NotPortable(f"a worker cannot read the main script ({error}); {_MOVE_TO_MODULE}") from error
+    with open(file, "rb") as source:
+        return module, compile(source.read(), file, "exec", dont_inherit=True)
 
 
 def _has_guard(code: CodeType) -> bool:

@@ -1,10 +1,7 @@
 """The functions that a worker calls in its child process: `load`, then `attempt` or `announce`, then `finish`."""
 
 import atexit
-import gc
 import inspect
-import linecache
-import logging
 import os
 import signal
 import sys
@@ -12,8 +9,7 @@ import threading
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
-from pathlib import Path
-from types import FrameType, FunctionType, ModuleType
+from types import FrameType
 from typing import Any, Final, NamedTuple, cast
 
 from actors._jobs._current import CURRENT
@@ -23,10 +19,11 @@ from actors._jobs.attempt._django_connections import call_with_connections
 from actors._jobs.attempt._outcome import may_be_outage
 from actors._jobs.attempt._stop_signals import STOP_SIGNALS, last_stop_signal, note_stop_signal, program_signalled_at
 from actors._jobs.client._on_demand import on_demand
-from actors._jobs.registry._imports import APPS, MAIN, MAIN_ALIAS, Imports
+from actors._jobs.registry._imports import APPS, Imports
 from actors._workers._handler import timeout_error
 from actors._workers._process import Attempt
 from lifecycle._process._log_sender import RecordSender
+from lifecycle._process._main_script import MAIN, Script, import_script
 from lifecycle._util._callables import name_of
 from lifecycle._util._imports import ordinary_imports
 from lifecycle._util._parse import backend_of, environment_variable
@@ -53,7 +50,7 @@ class Setup(NamedTuple):
 
     key: tuple[str, str]
     imports: list[str]
-    script: tuple[str, str | None] | None
+    script: Script | None
     store: str
 
 
@@ -106,7 +103,7 @@ def load(setup: Setup, logs: LogSettings, log_fd: int, calls_fd: int) -> Content
         with ordinary_imports():
             for name in setup.imports:
                 if name == MAIN and setup.script is not None:
-                    _import_script(*setup.script)
+                    import_script(setup.script)
                 elif _exists(name):
                     import_module(name)
     except BaseException as error:  # noqa: ASYNC103 (there is no Trio in this process)
@@ -137,29 +134,6 @@ def _exists(name: str) -> bool:
         if not f"{name}.".startswith(f"{error.name}."):
             raise
         return False
-
-
-def _import_script(path: str, package: str | None) -> None:
-    module = sys.modules[MAIN] = sys.modules[MAIN_ALIAS] = ModuleType(MAIN_ALIAS)
-    module.__file__, module.__package__ = path, package
-    if package:
-        import_module(package)
-    # The alias only keeps the script from running its program. Loggers and joblib need the name that the worker has.
-    get_logger = logging.root.manager.getLogger
-
-    def get_workers_logger(name: str) -> logging.Logger:
-        return get_logger(name.replace(MAIN_ALIAS, MAIN))
-
-    vars(logging.root.manager)["getLogger"] = get_workers_logger
-    # Formatting a traceback warns about a module without a spec, unless it is named "__main__" or its lines are cached.
-    linecache.getlines(path)
-    try:
-        exec(compile(Path(path).read_bytes(), path, "exec", dont_inherit=True), vars(module))
-    finally:
-        module.__name__ = MAIN
-    for each in gc.get_objects():
-        if issubclass(type(each), (FunctionType, type)) and getattr(each, "__module__", None) == MAIN_ALIAS:
-            each.__module__ = MAIN
 
 
 def _handle_signals() -> None:

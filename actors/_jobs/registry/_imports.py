@@ -13,11 +13,8 @@ from typing import Any, ClassVar, Final, final
 from weakref import WeakValueDictionary
 
 from actors._jobs._framework import Framework
+from lifecycle._process._main_script import MAIN, MAIN_ALIAS, Script, script_of
 from lifecycle._util._tracebacks import module_of
-
-MAIN: Final = "__main__"
-MAIN_ALIAS: Final = "__mp_main__"
-"""The `__name__` of the main script in a child, as in `multiprocessing`."""
 
 APPS: Final[WeakValueDictionary[tuple[str, str], Any]] = WeakValueDictionary()
 """Each `App` of this process, by `Imports.key`."""
@@ -32,8 +29,8 @@ class Imports:
 
     def __init__(self, app: object, name: str) -> None:
         self.modules: dict[str, None] = {}
-        self.script: tuple[str, str | None] | None = None
-        """The path and package of the main script, if it takes part and importing it does not run the program."""
+        self.script: Script | None = None
+        """The main script, if it takes part and importing it does not run the program."""
         self.key: tuple[str, str] = self.record(), name
         self._app = app
         APPS[self.key] = app
@@ -52,8 +49,8 @@ class Imports:
                 innermost = innermost or name
                 if name != MAIN:
                     names.append(name)
-                elif MAIN in frame.f_code.co_consts and (path := frame.f_globals.get("__file__")):
-                    self.script = path, frame.f_globals.get("__package__")
+                elif MAIN in frame.f_code.co_consts and (script := script_of(frame.f_globals)):
+                    self.script = script
                     names += [MAIN] if is_direct else []
                 is_direct = True
             frame = frame.f_back
