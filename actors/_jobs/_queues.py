@@ -28,7 +28,7 @@ ENQUEUE_BACKOFF: Final = Backoff(0.01, max=0.5, jitter=0.2)
 HOLD_TIME: Final = COMMIT_WAIT
 """The delay in seconds of a job that waits for a transaction; see `client/_holds.py`.
 
-It is below `ENQUEUE_TIMEOUT`, so that a queue that is full of held jobs fails no enqueue.
+It is below `ENQUEUE_TIMEOUT`, so that a queue that is full of the jobs of a crashed process fails no enqueue.
 """
 
 _encode: Final = msgspec.msgpack.Encoder().encode

@@ -83,9 +83,11 @@ class TaskBackend(BaseTaskBackend):
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
         """Store a call. Inside `atomic`, it starts only after the commit; see :doc:`/howto/django`.
 
-        If the store cannot join the transaction, the task is *held* for up to 20 seconds. These rules apply to held
-        tasks and jobs alike:
+        If the store cannot join the transaction, the task is *held* with a delay of 20 seconds, which a thread renews
+        until the transaction ends. These rules apply to held tasks and jobs alike:
 
+        * The hold expires if it cannot be renewed in time, because the store is unavailable or other threads cannot
+          run, as under gevent. The commit then logs a warning. A renewal also advances `JobInfo.enqueued_at`.
         * Nothing is held on etcd. Nothing is held with `AUTOCOMMIT` off either, because Django does not report such
           commits, or under Django's test runner, because a `TestCase` never commits.
         * A block that might be waiting for its held tasks releases them before the commit. That happens if it looks one
@@ -93,13 +95,13 @@ class TaskBackend(BaseTaskBackend):
         * An `atomic` block on an alias other than `default` holds a task too, until all open blocks have ended. It is
           kept if one of them commits. If that alias leads to the store's PostgreSQL database, a job can join its
           transaction instead, with `job.options(connection=connections["other"])`.
-        * A task with a delay of 20 seconds or more gets no hold, so *Run now* in the dashboard can start it before the
-          commit.
+        * A task with a delay of 20 seconds or more is held only once it is nearly due. Until then, *Run now* in the
+          dashboard can start it before the commit.
         * A held job keeps its place among the jobs with its `lock=` key, so later jobs with that key wait for it. After
           a crash, they wait for the rest of the 20 seconds.
         * A call with `unique=` can be merged into an earlier call, which your transaction does not hold. If that call
-          starts before your commit, it misses your changes, so the job runs again afterward. A crash, or a transaction
-          of over 20 seconds, also causes one extra run.
+          starts before your commit, it misses your changes, so the job runs again afterward. A crash also causes one
+          extra run.
         * A rollback does not delete a job with `unique=`, because another transaction's call may have been merged
           into it.
 

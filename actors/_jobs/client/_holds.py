@@ -2,6 +2,8 @@
 
 Invariants:
 - A held job is durable. It is stored at once with a delay of `HOLD_TIME`, so after a crash it starts by itself.
+- While one of its transactions is open, a thread renews that delay. A job with a longer delay of its own is held from
+  the time at which it would otherwise become due.
 - It is deleted once all its transactions are known to have rolled it back, unless it has a unique key, because the
   call of another transaction may have been merged into it.
 - It has its place behind its lock key from the enqueue; see `actors._jobs.table._commit_waits`.
@@ -27,8 +29,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
-from itertools import groupby
-from typing import Final, NamedTuple, final
+from itertools import batched, groupby
+from typing import Final, final
 
 import msgspec
 
@@ -36,23 +38,27 @@ from actors._errors import ActorError
 from actors._jobs._framework import Block, CommitHook, Framework
 from actors._jobs._info import stored_id
 from actors._jobs._queues import HOLD_TIME, JobRequest, is_held
+from actors._jobs.table._blocking import signals_blocked
 from actors._jobs.table._commit_waits import wait_delay
 from actors._jobs.table._control import JobControl, JobDetails, Release, run_blocking
 from leases import LeasesError
 from lifecycle._util._environment import id_random, wall_time
 from lifecycle._util._logs import get_logger
-from lifecycle._util._struct import replace
+from lifecycle._util._struct import Struct, replace
 
 from ._base import BLOCKING, Caller
 lazy from ._route import Route
 
 _STEP: Final = 1000
+RENEWAL_INTERVAL: Final = 2.0
+RENEW_WITHIN: Final = 14.0
+"""A job is renewed when it is due within this many seconds, which leaves time for several tries."""
 _ERRORS: Final = ActorError, LeasesError, RuntimeError  # The last means that an app in memory has stopped.
 
 _log = get_logger("tenure.app")
 
 
-class _Held(NamedTuple):
+class _Held(Struct, eq=False):
     route: Route
     job: Release
     expires: float
@@ -62,13 +68,17 @@ class _Held(NamedTuple):
     """For a copy, the call and the id of the job that it was merged into."""
     hooks: list[CommitHook] | None = None
     """Those of the calls that it stands for, or None if a rollback must not delete it."""
+    is_renewed: bool = False
+    outcome: _Held | None = None
+    """Its release or deletion, once that is decided."""
 
     @property
     def is_rolled_back(self) -> bool:
         return self.hooks is not None and not any(each.may_have_committed for each in self.hooks)
 
     def deletion(self) -> _Held:
-        return self._replace(job=self.job._replace(delay=None, due=None), merged=None)
+        self.outcome = replace(self, job=self.job._replace(delay=None, due=None), merged=None)
+        return self.outcome
 
 
 @final
@@ -84,17 +94,44 @@ class _Hold:
         self.copies: dict[tuple[Route, str], _Held] = {}
         """The latest copy for the id of each job that calls were merged into."""
         self.delayed: list[_Held] = []
-        """The jobs whose own delay exceeds the hold. They need no release, but a rollback deletes them."""
+        """The jobs whose own delay exceeds the hold. A rollback deletes them, and a renewed one needs a release."""
+        self._renewer: threading.Thread | None = None
+        self._ended = threading.Event()
 
     def release_if_ended(self, *, has_just_ended: bool = False) -> None:
         if (self.jobs or self.delayed) and not any(each.in_atomic_block for each in self.blocks):
             held = [each.deletion() if each.is_rolled_back else each for each in self.jobs.values()]
-            held += [each.deletion() for each in self.delayed if each.is_rolled_back]
+            for each in self.delayed:
+                each.outcome = each.deletion() if each.is_rolled_back else each
+                if each.is_rolled_back or each.is_renewed:
+                    held.append(each.outcome)
+            self._ended.set()
             self.jobs, self.blocks, self.copies, self.delayed = {}, set(), {}, []
             run_blocking(self.release, BLOCKING, [each for each in held if each.merged is None])
             # Long after the end, a copy has run by itself.
             copies = [each for each in held if each.merged and (has_just_ended or each.expires > time.monotonic())]
             run_blocking(self.release, BLOCKING, [each for copy in copies for each in _resolve_copy(copy)])
+
+    def keep_renewing(self) -> None:
+        """Renew the jobs until the transactions end. Their own thread may be busy for all that time."""
+        if self._renewer is not None and self._renewer.is_alive() and not self._ended.is_set():
+            return
+        self._ended = threading.Event()
+        arguments = threading.current_thread(), self._ended
+        self._renewer = threading.Thread(target=self._renew_until, args=arguments, name="tenure held jobs", daemon=True)
+        with suppress(RuntimeError), signals_blocked():  # Without a thread, `on_commit` warns of a late commit.
+            self._renewer.start()
+
+    def _renew_until(self, owner: threading.Thread, ended: threading.Event) -> None:
+        while not ended.wait(RENEWAL_INTERVAL):
+            if not (owner.is_alive() and any(each.in_atomic_block for each in [*self.blocks])):
+                return
+            now = time.monotonic()
+            held = [each for each in [*self.jobs.values(), *self.delayed] if now < each.expires < now + RENEW_WITHIN]
+            for route, group in groupby(held, lambda each: each.route):
+                for step in batched(group, _STEP, strict=False):
+                    with suppress(*_ERRORS):  # The next round tries again.
+                        _renew(route, step)
 
     def add_merged_call(
         self, route: Route, request: JobRequest, id: str, hook: CommitHook, *, now: float, expires: float
@@ -112,7 +149,7 @@ class _Hold:
 
     def on_commit(self, id: str) -> None:
         if (held := self.jobs.get(id)) is not None and held.expires < time.monotonic():
-            text = "Job %s may have started before its transaction committed, because that took over %g s."
+            text = "Job %s may have started before its transaction committed, because its hold of %g s has expired."
             _log.warning(text, held.job.queue, HOLD_TIME)
         self.release_if_ended(has_just_ended=True)
 
@@ -123,6 +160,7 @@ class _Hold:
         self.counts.clear()
         for each in held:
             self.jobs.pop(each.job.id, None)
+            each.outcome = each
         now = time.monotonic()
         for route, group in groupby(held, lambda each: each.route):
             jobs = [each.job for each in group if each.expires > now]
@@ -174,6 +212,7 @@ def enqueue_held(
         else:
             hold.delayed.append(_Held(route, _release_of(id, request), due, False, hooks=hooks))
     hold.blocks.update(blocks)
+    hold.keep_renewing()
     for block in blocks:
         block.on_commit(hook)
         Framework.current.call_after_transactions(block, partial(release_ended, has_just_ended=True))
@@ -207,6 +246,20 @@ async def _release(jobs: Sequence[Release], control: JobControl) -> None:
     await control.release(jobs)
 
 
+def _renew(route: Route, held: Sequence[_Held]) -> None:
+    """Renew jobs without a lock, which an event loop that releases them early could not wait for."""
+    ids, expires = [each.job.id for each in held], time.monotonic() + HOLD_TIME
+    for each in held:
+        each.is_renewed = True  # The outcome of the call may stay unknown.
+    dues = route.run_blocking("enqueue", lambda control: control.renew(ids))
+    renewed = [each for each in held if each.job.id in dues]
+    for each in renewed:
+        each.job, each.expires = each.job._replace(due=dues[each.job.id]), expires
+    # A release that has come first must be repeated, or its job would wait for `HOLD_TIME`.
+    if overtaken := [each.outcome.job for each in renewed if each.outcome is not None]:
+        route.run_blocking("enqueue", partial(_release, overtaken))
+
+
 def _store_copy(route: Route, request: JobRequest, now: float) -> str:
     """Return the id of a held copy of a unique call. Like that call, it does not wait for room."""
     id, client = f"{request.id[:-13]}{id_random().getrandbits(52):013x}", route.client()
@@ -231,7 +284,8 @@ def _resolve_copy(copy: _Held) -> list[_Held]:
         if not (request.lock and (place := find(copy.job.id)) is not None and is_held(place)):
             route.enqueue_blocking("enqueue", [request], None, is_batch=True)
         elif route.enqueue_blocking("enqueue", [_delayed(request, wall_time())], None, is_batch=True) == [request.id]:
-            release = Release(request.id, request.channel, request.delay, place.job.enqueued_at + request.delay)
+            due = place.job.enqueued_at + request.delay if copy.job.due is None else copy.job.due
+            release = Release(request.id, request.channel, request.delay, due)
             return [_Held(route, release, time.monotonic() + HOLD_TIME, False), copy]
     except _ERRORS as error:
         _log.warning("Job %s may run once more, because the store cannot confirm its call: %s", request.channel, error)

@@ -19,6 +19,10 @@ The first difference alone would also match an ordinary job with a delay of 20 s
 an ordinary job is due at the time that was asked for. `scheduled_at` is from the producer's clock, so the place of a
 job without a delay of its own does not use it. The extra 0.25 s shows which of the two rules for the place applies.
 
+A transaction can outlast the wait, so its process *renews* the row with `JobControl.renew`. That writes the second
+form, as if the row had been inserted just now, and moves its place into `scheduled_at`. A row of the third form is
+renewed like that when it is about to become due.
+
 These numbers are a stored format. Other releases write and read such rows, and the SQL below is part of stored
 routines, so changing a number would make waiting rows look like ordinary ones.
 """
@@ -28,7 +32,7 @@ from typing import Final
 lazy from ._values import StoredJob
 
 COMMIT_WAIT: Final = 20.0
-"""The most seconds for which a job waits for a commit."""
+"""The seconds for which a job waits for a commit, unless it is renewed."""
 
 _SPREAD: Final = 0.25
 """The jobs of one insert have consecutive times, which span fewer seconds than this."""
@@ -52,6 +56,17 @@ RANK_IN_INSERT: Final = f"(at - enqueued_at - CASE WHEN {_IS_UNDELAYED} THEN {CO
 
 PLACE: Final = f"(CASE WHEN {_IS_UNDELAYED} THEN enqueued_at ELSE scheduled_at END + {RANK_IN_INSERT})"
 """An SQL expression for the place of such a row."""
+
+
+def renewal(now: str) -> str:
+    """Return the SQL assignments that let a scheduled row wait for a commit from `now` on, and keep its place.
+
+    Only a lock key needs a place, so other rows keep the time that their caller asked for.
+    """
+    return f"""enqueued_at = {now},
+        at = {now} + {_DELAYED_WAIT} + CASE WHEN {WAITS_FOR_COMMIT} THEN {RANK_IN_INSERT} ELSE 0 END,
+        scheduled_at = CASE WHEN lock_key IS NULL THEN scheduled_at WHEN NOT {WAITS_FOR_COMMIT} THEN at
+            WHEN {_IS_UNDELAYED} THEN enqueued_at ELSE scheduled_at END"""
 
 
 def wait_delay(delay: float) -> float:

@@ -260,6 +260,14 @@ class JobControl(Protocol):
         """
         ...
 
+    async def renew(self, ids: Sequence[str]) -> dict[str, float]:
+        """Let scheduled jobs wait for a commit for another `COMMIT_WAIT` seconds; see `_commit_waits`.
+
+        It skips those that have run, are being changed, or are not due within that time. Returns the `due` time with
+        which to release each of the others, because their delays no longer count from their insert.
+        """
+        ...
+
     async def retry(self, queue: str, id: str) -> bool:
         """Like `JobStore.retry`, for the one job that `JobStore.get` finds, whatever the capacity.
 

@@ -179,6 +179,46 @@ with suppress(IntegrityError), atomic():
 assert states(id) == [None]
 """
 
+RENEWALS = """
+from actors._jobs.client import _holds
+
+_holds.RENEWAL_INTERVAL, _holds.RENEW_WITHIN = 0.02, 19.9
+row = lambda id: elsewhere(app._route.find_blocking, "get", id).job
+renewers = lambda: [each for each in threading.enumerate() if each.name == "tenure held jobs"]
+
+def enqueue_and_wait_for_renewals():
+    ids = [note.options(**options).enqueue_sync() for options in ({}, {"lock": "k"}, {"delay": 19}, {"delay": 20.1})]
+    first = [*map(row, ids)]
+    while any(row(each.id).at < each.at + 0.3 for each in first):
+        time.sleep(0.02)
+    assert all(map(is_held, ids))
+    return first
+
+# A commit gives each job its own time.
+with atomic():
+    far = row(note.options(delay=600).enqueue_sync())
+    first = enqueue_and_wait_for_renewals()
+for thread in renewers():
+    thread.join()
+assert [is_held(each.id) for each in first] == [False, False, True, True]
+assert all(abs(row(each.id).at - each.scheduled_at) < 0.01 for each in (*first[2:], far))
+
+# A rollback deletes them.
+with atomic():
+    first = enqueue_and_wait_for_renewals()
+    transaction.set_rollback(True)
+assert not any(note.get_sync(each.id) for each in first)
+
+# A thread that has ended cannot commit.
+def abandon():
+    atomic().__enter__()
+    note.enqueue_sync()
+
+elsewhere(abandon)
+for thread in renewers():
+    thread.join()
+"""
+
 WITH_A_WORKER = """
 # Jobs keep their order behind a lock key, and a commit wakes the workers.
 before = note.options(lock="k").enqueue_sync("a")
@@ -280,6 +320,10 @@ def test_a_job_waits_for_the_end_of_its_block(apart):
 
 def test_a_rollback_deletes_the_jobs_of_its_block(apart):
     run(apart, ROLLBACKS)
+
+
+def test_a_hold_is_renewed_until_its_block_ends(apart):
+    run(apart, RENEWALS)
 
 
 @pytest.mark.system

@@ -25,12 +25,13 @@ from . import _control_routines
 from ._admin_routines import RETRY
 from ._borrowed import RESERVE, Location
 from ._encoding import Reader, text, texts, unescape, workers_by_queue
-from ._insert import RELEASE
+from ._insert import RELEASE, RENEW
 
 COUNTING_TIME: Final = 30.0
 """Extra seconds for a call that counts whole queues."""
 
 RETRY_STEP: Final = Struct("!dqq")  # its start, the room that is left, jobs
+_TIME: Final = Struct("!d")
 
 
 class Routines(Protocol):
@@ -110,6 +111,10 @@ class PostgresControl:
         ids, _, delays, dues = zip(*jobs, strict=True)
         reply = await self._routines.write("enqueue", RELEASE, texts(ids), double_array(delays), double_array(dues))
         await (self._routines.announce_rescan() if reply.number() else self._routines.announce_admitted([None]))
+
+    async def renew(self, ids: Sequence[str]) -> dict[str, float]:
+        reply = await self._routines.write("enqueue", RENEW, texts(ids))
+        return dict(reply.rest(lambda reader: (reader.text(), reader.fields(_TIME)[0])))
 
     async def retry(self, queue: str, id: str) -> bool:
         reply = await self._routines.write("retry", RETRY, text(queue), text(id), None, None, bigint(1))

@@ -14,7 +14,7 @@ from typing import Final
 from leases._sql.postgres._binary import bigint, bigint_array, bytea_array, double, double_array
 from leases._sql.postgres._settings import PLANNER_CLAUSE
 
-from .._commit_waits import RANK_IN_INSERT
+from .._commit_waits import COMMIT_WAIT, RANK_IN_INSERT, renewal
 from .._values import COUNT_EVERY, TIE_GAP, Inserted, NewJob
 from ._encoding import Reader, optional_texts, text, texts
 from ._floors import LOOK_BACK
@@ -388,6 +388,24 @@ RELEASE: Final = procedure(
         {DISCARD_FLOORS}
     END IF;
     reply := int8send(((holder_ids IS NOT NULL OR lowest < clock - {LOOK_BACK / 2}) IS TRUE)::integer);""",
+)
+
+# It returns the id and the time of each job that it has renewed. Raising the time of a job leaves the floors valid.
+RENEW: Final = procedure(
+    "renew",
+    "ids text[]",
+    "id_ text; job tid; due float8;",
+    f"""
+    settings := set_config('synchronous_commit', 'off', true);
+    reply := '';
+    FOREACH id_ IN ARRAY ids LOOP
+        SELECT ctid INTO job FROM tenure_jobs
+        WHERE app = app_ AND id = id_ AND state + 0 = {SCHEDULED} AND runs = 0 AND at < clock + {COMMIT_WAIT}
+        FOR NO KEY UPDATE SKIP LOCKED;
+        CONTINUE WHEN NOT FOUND;
+        UPDATE tenure_jobs SET {renewal("clock")} WHERE ctid = job RETURNING scheduled_at INTO due;
+        reply := reply || int8send(length(id_)) || textsend(id_) || float8send(due);
+    END LOOP;""",
 )
 
 ADMIT_PARAMETERS: Final = f"app_ text, {_PARAMETERS}, capacities bigint[]"

@@ -24,7 +24,7 @@ from actors._jobs.table._control import (
 from lifecycle._util._struct import replace
 
 from ._admin import FAILED_JOBS, FINISHED_JOBS, first_due, retry_one, retry_rows
-from ._insert import ensure_queue, release
+from ._insert import ensure_queue, release, renew
 from ._listing import NAMED_QUEUES, newest_parameters, newest_query, summaries
 from ._locks import NEWLY_DUE_STATE, admit, end_as_cancelled, holder_of
 from ._rows import JOB_COLUMNS, page_of, stored_job
@@ -82,6 +82,9 @@ class SqliteControl:
 
     async def release(self, jobs: Sequence[Release]) -> None:
         await self._runner.write("enqueue", release, [*jobs], is_durable=False)
+
+    async def renew(self, ids: Sequence[str]) -> dict[str, float]:
+        return await self._runner.write("enqueue", renew, [*ids], is_durable=False)
 
     async def retry(self, queue: str, id: str) -> bool:
         return bool(await self._runner.write("retry", retry_one, queue, id))

@@ -1,5 +1,6 @@
 """The SQL of producers."""
 
+import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -7,7 +8,7 @@ from itertools import batched, chain, groupby
 from operator import itemgetter
 from typing import Any, Final
 
-from actors._jobs.table._commit_waits import RANK_IN_INSERT
+from actors._jobs.table._commit_waits import COMMIT_WAIT, RANK_IN_INSERT, renewal
 from actors._jobs.table._values import CLOCK_STEP, FORMAT, TIE_GAP, Inserted, NewJob, QueueDeclaration
 from leases._sql.sqlite._connection import execute_rows, with_rows
 lazy from actors._jobs.table._control import Release
@@ -192,6 +193,18 @@ def release(tx: JobTransaction, jobs: Sequence[Release]) -> None:
             tx.hint(queue if at <= tx.now else None)
     admit(tx)
     pass_on(tx, keys)
+
+
+def renew(tx: JobTransaction, ids: Sequence[str]) -> dict[str, float]:
+    """See `JobControl.renew`. Each query has one row, because every fetch must win the GIL back from a busy thread."""
+    execute = tx.connection.execute
+    query = f"""SELECT json_group_array(job.rowid) FROM json_each(?) CROSS JOIN tenure_jobs job
+        WHERE app = ? AND job.id = value AND +state = {SCHEDULED} AND runs = 0 AND +at < ?"""
+    (rowids,) = execute(query, (json.dumps(ids), tx.app, tx.now + COMMIT_WAIT)).fetchone()
+    is_found, parameters = "rowid IN (SELECT value FROM json_each(:rowids))", {"rowids": rowids, "now": tx.now}
+    execute(f"UPDATE tenure_jobs SET {renewal(':now')} WHERE {is_found}", parameters)
+    query = f"SELECT json_group_object(id, printf('%!.17g', scheduled_at)) FROM tenure_jobs WHERE {is_found}"
+    return {id: float(due) for id, due in json.loads(execute(query, parameters).fetchone()[0]).items()}
 
 
 def _duplicate(tx: JobTransaction, job: NewJob) -> str | None:

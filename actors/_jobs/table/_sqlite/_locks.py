@@ -23,8 +23,8 @@ _BLOCKED: Final = f"{_WITH_KEY} AND holds = 0 AND state = {BLOCKED}"
 _OVERDUE: Final = f"{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at <= :now"
 """Jobs that are due, although no survey has promoted them yet."""
 _HAS_HOLDER: Final = f"EXISTS (SELECT 1 {_WITH_KEY} AND holds = 1)"
-_COMMIT_WAITS_BEFORE: Final = f"""{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED} AND at < {{0}} + {MAX_WAIT}
-    AND {WAITS_FOR_COMMIT} AND {PLACE} < {{0}}"""
+_COMMIT_WAITS_BEFORE: Final = f"""{_WITH_KEY} AND holds = 0 AND state = {SCHEDULED}
+    AND at < max({{0}}, :now) + {MAX_WAIT} AND {WAITS_FOR_COMMIT} AND {PLACE} < {{0}}"""
 """Jobs that wait for a commit, and whose places are before a time."""
 MUST_WAIT: Final = f"""({_HAS_HOLDER} OR EXISTS (SELECT 1 {_OVERDUE})
     OR EXISTS (SELECT 1 {_COMMIT_WAITS_BEFORE.format(":at")}))"""

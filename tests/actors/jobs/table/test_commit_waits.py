@@ -74,3 +74,36 @@ async def test_ordinary_delay_of_the_same_length_keeps_no_place(table, delay):
     await table.add("z", "y", lock_key="k", delay=delay)
     await table.add("x", lock_key="k")
     assert await drain(await table.worker()) == ["x"]
+
+
+async def renewed(table, waiting):
+    dues = await table.jobs.control.renew([each.id for each in waiting])
+    return [each._replace(due=dues[each.id]) for each in waiting]
+
+
+@pytest.mark.parametrize("delay", [0, 5, 25])
+@pytest.mark.parametrize("ending", ["release", "crash"])
+async def test_a_renewed_job_keeps_waiting_and_keeps_its_place(table, delay, ending):
+    worker, waiting = await table.worker(), await add_waiting(table, "z", "y", delay=delay)
+    later = []
+    for name in "xwvu":
+        await table.age(15)
+        waiting = await renewed(table, waiting)
+        if delay < 15 or later or name == "w":
+            await table.add(name, lock_key="k")
+            later.append(name)
+        assert await drain(worker) == []
+    await (table.jobs.control.release(waiting) if ending == "release" else table.age(21))
+    assert await drain(worker) == ["z", "y", *later]
+
+
+async def test_a_renewal_changes_no_job_that_is_ready_or_has_a_long_delay(table):
+    await table.add("z")
+    await table.add("y", delay=60)
+    await table.add("x", delay=5)
+    assert [*await table.jobs.control.renew(["z", "y", "x", "unknown"])] == ["x"]
+    worker = await table.worker()
+    await table.age(10)
+    assert await drain(worker) == ["z"]
+    await table.age(30)
+    assert await drain(worker) == ["x"]
