@@ -10,6 +10,7 @@ lazy from lifecycle import TaskHandle
 lazy from ._calls._call import RunningCall
 lazy from ._calls._readers import Reader
 lazy from ._cell import Cell
+lazy from ._follow_ups import FollowUp
 
 CURRENT: ContextVar[Cell | None] = ContextVar("tenure_actor", default=None)
 clear_in_child(CURRENT)
@@ -39,6 +40,11 @@ def call_of(cell: Cell) -> RunningCall | None:
     """Return the call of `cell` to which the running code belongs, if that has yet to answer its messages."""
     call = None if cell.calls is None else CURRENT_CALL.get()
     return call if call is not None and call.cell is cell and call.items else None
+
+
+def follow_up_of(task: TaskHandle[object] | None) -> FollowUp | None:
+    """Return the follow-up that a value of `CANCELLABLE_TASK` runs, if it is one."""
+    return getattr(task, "follow_up_", None)
 
 
 def handled_item(cell: Cell) -> MessageEnvelope | None:

@@ -21,6 +21,7 @@ from actors._model.core._losses import KEY_NOT_RESTARTED, POLLER_NOT_RESTARTED
 from actors._model.core._recovery import decide, failed_in_handler, recovery_of, restart
 from actors._model.core._runner._task import run
 from actors._model.mailbox._envelopes import is_loss, timer_of
+from actors._model.stopping._work import has_follow_ups
 from actors._model.supervision._drain import plan_restart_in_drain
 from actors._model.supervision._policy import (
     Decision,
@@ -248,9 +249,10 @@ class KeySupervisor:
 
 
 def _has_work(cell: Cell) -> bool:
-    """Return whether the actor starts, or has a message, a deferred reply or a `start_service` task to finish."""
+    """Return whether the actor starts, or has a message, a deferred reply, a follow-up or a `start_service` task."""
     is_handling = any(timer_of(item) is None for item in cell.handling())
     owes_reply = cell.deferred is not None and cell.deferred.owes_reply
     tasks = () if cell.child_group is None else cell.child_group.scan_tasks()
     has_service = any(type(task) is TaskHandle and task.kind == "service" for task in tasks)
-    return cell.state == "starting" or is_handling or owes_reply or has_service or cell.backlog() > 0
+    has_task = has_service or has_follow_ups(cell)
+    return cell.state == "starting" or is_handling or owes_reply or has_task or cell.backlog() > 0

@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, final
 
 lazy from actors._model.core._cell import Cell
+lazy from actors._model.core._follow_ups import FollowUp
 lazy from actors._model.core._system_core import SystemCore
 
-from ._work import has_work
+from ._work import is_working
 
 MIN_CHECK_INTERVAL: Final = 0.05
 SECONDS_PER_BUSY_ACTOR: Final = 1e-5
@@ -25,6 +26,8 @@ class Source(NamedTuple):
 
     actor: Cell
     timer: object | None = None
+    follow_up: FollowUp | None = None
+    """The task or timer, if a handler has begun it."""
 
 
 @final
@@ -91,7 +94,7 @@ class Providers:
 
     def note_input(self, source: Source, recipient: Cell) -> None:
         """End the service of `source` if a message that it has caused is for one of its users."""
-        actor, timer = source
+        actor, timer, _ = source
         is_provider = actor in self._serving or actor in self._needed
         if actor is recipient or not is_provider or not self._is_user(recipient, actor):
             return
@@ -145,7 +148,7 @@ class Providers:
         times, now = self._system.shutdown_.intake.times, self._system.now()
         for cell in busy if now >= times.began + times.grace else ():
             is_progressing = cell.is_handling and cell.age < times.grace
-            if cell in self._needed and cell not in self._serving and has_work(cell) and not is_progressing:
+            if cell in self._needed and cell not in self._serving and is_working(cell) and not is_progressing:
                 self._stuck.add(cell)
                 cell.mailbox.wake()
         if self._serving or self._postponed or self._needed:
