@@ -13,6 +13,7 @@ from typing import NamedTuple
 from actors._jobs.table._open import can_have_job_table
 from actors._model.core._internals import core_of
 from actors._model.core._open_system import open_system
+from actors._model.core._sigterm import ignore_at_sigterm
 from actors._model.stopping._infrastructure import outlasting_actors
 from actors._store_context import StoreContext, running_context
 from leases import open_store
@@ -35,6 +36,8 @@ async def open_app_store(url: str, app: str, system: System | None = None) -> As
         after_block = stack.enter_context(ExitStack())  # It exits last, so it also covers the closing of the store.
         store = await stack.enter_async_context(open_store(url))
         host = system or await stack.enter_async_context(open_system(name=f"{app} store"))
+        if system is None:
+            ignore_at_sigterm(core_of(host))  # It holds no accepted work.
         if can_have_job_table(store):
             yield AppStore(await stack.enter_async_context(running_context(store, host, app)), None)
         else:

@@ -9,11 +9,13 @@ from typing import Final, overload
 import sniffio
 from trio.lowlevel import in_trio_task
 
+from actors._errors import ActorError
 from actors._model.core._current import READERS_IN_USE, current_cell, current_reader
 from actors._model.core._deferred import take_inline_ask
 from actors._model.core._inline import PENDING, run_inline
 from actors._model.core._ref import Ref
 from actors._model.core._reply import check_timeout
+from actors._model.core._sigterm import is_sigterm_pending, withhold
 from actors._model.mailbox._envelopes import INLINE
 lazy from actors._model.core._message import Asked
 lazy from actors.entities import EntityRef
@@ -110,6 +112,10 @@ async def ask[M, R](
             can_return = request.done and request.error is None and not slice_.backlogs
             value: R = request.value if can_return else await request.wait_on_asyncio()
             return value
+    except ActorError as error:
+        if is_sigterm_pending():
+            await call(withhold(error))  # noqa: ASYNC120
+        raise
     finally:
         del caller  # avoid a reference cycle between the task and its exception
     cell.inline_expires_at = expires_at

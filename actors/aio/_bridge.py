@@ -19,6 +19,7 @@ from actors._model.core._current import current_reader
 from actors._model.core._internals import queue_of
 from actors._model.core._raises import declared_for, log_unreceived
 from actors._model.core._ref import Ref
+from actors._model.core._sigterm import withhold
 from lifecycle._util._environment import simulated_environment
 lazy from actors._model.core._calls._stream import Stream
 lazy from actors._model.core._message import Asked, Exit
@@ -80,7 +81,7 @@ class Bridge:
         `on_late_error` is called in the run with an exception that comes after a caller in another thread has left.
         """
         if self.is_own_thread:
-            return await (function() if trio.lowlevel.in_trio_task() else aio.call(function()))
+            return await (_unless_withheld(function) if trio.lowlevel.in_trio_task() else aio.call(function()))
         readers = () if current_reader() is None else waiting_readers()
 
         def call_for_readers() -> Awaitable[T]:
@@ -138,7 +139,7 @@ class Bridge:
         async def run() -> None:
             try:
                 with scope:
-                    result = await function()
+                    result = await _unless_withheld(function)
                     with suppress(InvalidStateError):
                         future.set_result(result)
             except (Exception, SystemExit, KeyboardInterrupt) as error:  # In a system task, it would crash the run.
@@ -165,6 +166,14 @@ class Bridge:
         except trio.RunFinishedError:
             fail(SystemStopped(self._name))
         return future
+
+
+async def _unless_withheld[T](function: Callable[[], Awaitable[T]]) -> T:
+    try:
+        return await function()
+    except Exception as error:
+        await withhold(error)  # noqa: ASYNC120
+        raise
 
 
 def _result_of[T](future: Future[T]) -> T:

@@ -47,7 +47,7 @@ async def next_on_asyncio[T](stream: Stream[T]) -> T:
             as_trio(caller, ask.request_item, None)
         if not ask.items and ask.is_open and not stream.may_block_others_:
             await _wait_for_item(ask)
-        if not ask.items and (ask.is_open or stream.may_be_passed_on_):
+        if not ask.items and (ask.is_open or ask.error is not None):
             await call(stream.wait_())
     finally:
         ask.reader.is_reading = False

@@ -9,6 +9,7 @@ import trio
 from trio.lowlevel import current_task, in_trio_task, spawn_system_task
 
 from actors._model.core._current import current_reader
+from actors._model.core._sigterm import withhold
 from lifecycle._runtime._block import CALLERS
 from lifecycle._util._fresh_context import fresh_context
 
@@ -32,13 +33,14 @@ def discard(awaitable: object) -> None:
 class TrioTask[T]:
     """A Trio task owned by an asyncio task. It takes over one use of `run`, which `join` releases."""
 
-    __slots__ = ("_done", "_error", "_run", "_scope", "_value", "task")
+    __slots__ = ("_done", "_error", "_run", "_scope", "_value", "is_cleaning_up", "task")
     _value: T
 
     def __init__(self, run: GuestRun, awaitable: Awaitable[T]) -> None:
         self._run = run
         self.task: asyncio.Task[object] | None = asyncio.current_task()
         """The owner, until the Trio task ends."""
+        self.is_cleaning_up: bool = self.task is not None and self.task.cancelling() > 0
         self._scope = trio.CancelScope()
         self._done = Completion(run.loop)
         self._error: BaseException | None = None
@@ -51,7 +53,11 @@ class TrioTask[T]:
         CALLERS[current_task()] = self
         try:
             with self._scope:
-                self._value = await awaitable
+                try:
+                    self._value = await awaitable
+                except Exception as error:
+                    await withhold(error)  # noqa: ASYNC120
+                    raise
         except BaseException as exc:  # noqa: ASYNC103 (join raises it; here it would crash the whole run)
             self._error = exc
         del CALLERS[current_task()]

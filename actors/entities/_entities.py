@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, final
 
 import trio
 
-from actors._errors import ActorStopped, AskCycle, WrongThread
+from actors._errors import ActorError, ActorStopped, AskCycle, WrongThread
 from actors._jobs.table._ends import EndMessage, Recipient
 from actors._model.core._current import current_cell
 from actors._model.core._deadlock import TrackedWait
 from actors._model.core._methods._ref_errors import missing_attribute
 from actors._model.core._reply import check_timeout
+from actors._model.core._sigterm import withhold
 from actors._model.telemetry._tracing import TracedMessage, Tracer
 from actors.node import DeliveryUnknown
 lazy from actors._model.core._cell import Cell
@@ -367,13 +368,17 @@ class EntityRef(Generic[M_contra]):
         if request_id is not None:
             call.request_id = encode_request_id(request_id)
         asker = current_cell()
-        if asker is not None:
-            with TrackedWait(partial(self._router.wait_edges, call)):
-                reply = await self._route_from_actor(call, asker)
-        elif self._router.is_draining:
-            raise ActorStopped(path_of(entity))
-        else:
-            reply = await self._route(call, None)
+        try:
+            if asker is not None:
+                with TrackedWait(partial(self._router.wait_edges, call)):
+                    reply = await self._route_from_actor(call, asker)
+            elif self._router.is_draining:
+                raise ActorStopped(path_of(entity))
+            else:
+                reply = await self._route(call, None)
+        except ActorError as error:
+            await withhold(error)  # noqa: ASYNC120
+            raise
         return decode_reply(entity, message_type, reply)
 
     async def _route_from_actor(self, call: Call, asker: Cell) -> bytes:

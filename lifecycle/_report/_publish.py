@@ -58,12 +58,17 @@ def log_overrun(runtime: str, paths: list[str], late: float) -> None:
     )
 
 
-def end_process() -> NoReturn:
-    """Flush logs and standard streams, then exit immediately without cleanup."""
+def flush_output() -> None:
+    """Flush logs and standard streams."""
     for handler in logging.getLogger().handlers + _log.logger.handlers:
         with suppress(Exception):
             handler.flush()
     for stream in (sys.stdout, sys.stderr):
         with suppress(Exception):
             stream.flush()
-    os._exit(OVERRUN_STATUS)
+
+
+def end_process(status: int = OVERRUN_STATUS) -> NoReturn:
+    """Flush logs and standard streams, then exit immediately without cleanup."""
+    flush_output()
+    os._exit(status)

@@ -1,16 +1,31 @@
 """SIGINT and SIGTERM handling: the first request starts a graceful shutdown, and later ones force it."""
 
+import os
+import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack
+from typing import Final, NoReturn
 
 import trio
 
 from lifecycle._errors import signals_unavailable
+from lifecycle._report._publish import flush_output
 from lifecycle._util._environment import simulated_environment
 from lifecycle._util._fork import save_signal_handlers
 
 from ._stop_requests import STOP_SIGNALS, RepeatFilter
 lazy from ._watchdog import DeadlineWatchdog
+
+SIGTERM_STATUS: Final = 128 + signal.SIGTERM
+"""The exit status where SIGTERM cannot end the process: in the watchdog's thread, and in process 1."""
+
+
+def end_by_sigterm() -> NoReturn:
+    """Flush logs and standard streams, then let SIGTERM take its default action. Call it in the main thread."""
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    flush_output()
+    signal.raise_signal(signal.SIGTERM)
+    os._exit(SIGTERM_STATUS)
 
 
 def take_signals(stack: ExitStack, runtime: str, watchdog: DeadlineWatchdog | None, *others: int) -> AsyncIterator[int]:

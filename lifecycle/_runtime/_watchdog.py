@@ -2,7 +2,7 @@
 
 Invariants:
 - The deadline counts from the arrival of the first signal, not from when the event loop notices it. It only moves
-  earlier; only `postpone` delays the exit.
+  earlier; only `postpone` and `allow` delay the exit.
 - Once the time is up, nothing that can block runs in the watchdog thread. A second thread writes the report, and the
   process exits after `OUTPUT_TIMEOUT` whether or not it has finished.
 - The previous signal handlers and wakeup descriptor are restored on exit. The descriptor still receives every signal,
@@ -63,12 +63,20 @@ _active: list[DeadlineWatchdog] = []
 class DeadlineWatchdog:
     """A context manager that exits the process if its block outlasts the shutdown deadline.
 
-    Enter it in the main thread, inside `trio.open_signal_receiver` for SIGINT and SIGTERM. The deadline is `within`
+    Enter it in the main thread, once the stop signals have their Python handlers. The deadline is `within`
     seconds after the first signal, or the time of a second request. `GRACE` seconds later the watchdog prints the main
-    thread's stack, passes it to `on_expiry` in another thread, and exits with `OVERRUN_STATUS`.
+    thread's stack, passes it to `on_expiry` in another thread, and exits with `status`.
     """
 
-    def __init__(self, name: str, within: float, on_expiry: Callable[[tuple[str, ...]], object] | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        within: float,
+        on_expiry: Callable[[tuple[str, ...]], object] | None = None,
+        *,
+        status: int = OVERRUN_STATUS,
+    ) -> None:
+        self._status = status
         self._name = name
         self._within = within
         self._on_expiry = on_expiry
@@ -136,6 +144,11 @@ class DeadlineWatchdog:
         """Do not exit during the next `seconds`, even if the deadline has passed."""
         self._not_before = time.monotonic() + seconds
         self._arm_backstop()
+
+    def allow(self, seconds: float) -> None:
+        """Replace `within` after the first signal, so that it ends `seconds` from now. A second request still wins."""
+        self._within = self.since_signal() + seconds
+        self._on_request()
 
     def _time_left(self) -> float:
         deadline = min(self._deadline, self._requests.first_at + self._within, self._requests.second_at)
@@ -217,20 +230,20 @@ class DeadlineWatchdog:
             reporter.start()
             reporter.join(OUTPUT_TIMEOUT)
         finally:  # Exit even if no thread can be started.
-            os._exit(OVERRUN_STATUS)
+            os._exit(self._status)
 
     def _report(self) -> None:
         stack = thread_frames(self._loop_thread)
         cause = "after a second signal" if self._requests.second_at < inf else "by its shutdown deadline"
         heading = (
-            f"{self._name} did not stop {cause}; exiting with status {OVERRUN_STATUS}. "
+            f"{self._name} did not stop {cause}; exiting with status {self._status}. "
             "Event loop stack (most recent call last):"
         )
         with suppress(OSError):
             os.write(_STDERR, "\n  ".join([heading, *stack]).encode(errors="backslashreplace") + b"\n")
         if self._on_expiry is not None:
             self._on_expiry(stack)
-        end_process()
+        end_process(self._status)
 
 
 os.register_at_fork(

@@ -11,7 +11,7 @@ from typing import Any, Concatenate, Never, overload
 
 import trio
 
-from actors._errors import InvalidSetting, NoSuchActor, NotABody
+from actors._errors import ActorError, InvalidSetting, NoSuchActor, NotABody
 from lifecycle._util._validation import is_integer
 lazy from actors._mailbox._settings import Mailbox
 lazy from actors._model.per_key._handle import KeySettings, PerKey, start_keys
@@ -27,6 +27,7 @@ from ._dormant_start import note_dormant, start_dormant
 from ._internals import cell_of
 from ._keywords import keyword_error
 from ._open_scopes import uncancelled_task
+from ._sigterm import withhold
 from ._start import await_ready, start_cell
 lazy from ._inbox import Inbox
 lazy from ._namespace import ChildNamespace
@@ -119,17 +120,21 @@ class Spawner:
             # A loop then yields after every second spawn. Otherwise faster spawns would give a receiver fewer turns.
             slice_.left -= slice_.messages // 2
         cell = None
-        if (task := uncancelled_task(slice_.runner)) is None:
-            await trio.lowlevel.checkpoint_if_cancelled()
-        elif inline is None and not needs:
-            cell = start_dormant(namespace, body, args, name, mailbox, task)
-        if cell is None:
-            cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
-            if cell.runner == "dormant":
-                note_dormant(cell)
-        if cell.instance == "never_started":  # `is_ready`, inlined to save a call
-            await await_ready(cell)
-            slice_.renew()
+        try:
+            if (task := uncancelled_task(slice_.runner)) is None:
+                await trio.lowlevel.checkpoint_if_cancelled()
+            elif inline is None and not needs:
+                cell = start_dormant(namespace, body, args, name, mailbox, task)
+            if cell is None:
+                cell = start_cell(namespace, body, args, name, mailbox, inline, needs)
+                if cell.runner == "dormant":
+                    note_dormant(cell)
+            if cell.instance == "never_started":  # `is_ready`, inlined to save a call
+                await await_ready(cell)
+                slice_.renew()
+        except ActorError as error:
+            await withhold(error)  # noqa: ASYNC120
+            raise
         return cell.ref_ or cell.ref  # The slot saves a call once the ref exists.
 
     async def supervise(
@@ -157,16 +162,20 @@ class Spawner:
     ) -> Supervision:
         check_arguments(strategy, children)
         await trio.lowlevel.checkpoint_if_cancelled()
-        cell = start_cell(
-            self._children(),
-            Supervisor,
-            (strategy, *children),
-            name,
-            needs=tuple(needs),
-            transparent=name is None,
-            stem=stem,
-        )
-        await await_ready(cell)
+        try:
+            cell = start_cell(
+                self._children(),
+                Supervisor,
+                (strategy, *children),
+                name,
+                needs=tuple(needs),
+                transparent=name is None,
+                stem=stem,
+            )
+            await await_ready(cell)
+        except ActorError as error:
+            await withhold(error)  # noqa: ASYNC120
+            raise
         return Supervision(cell.ref)
 
     @overload

@@ -10,6 +10,7 @@ from actors._model.core._actor import ActorFor
 from actors._model.core._current import current_cell
 from actors._model.core._namespace import children_of
 from actors._model.core._ref import AnyRef, Ref, checked_cell_of
+from actors._model.core._sigterm import withhold
 from actors._model.stopping._ranks import StopRank
 from lifecycle._util._callables import name_of
 lazy from actors._model.core._cell import Cell
@@ -94,6 +95,7 @@ class Supervision:
                 error.remedy_ = LATE_START
                 if child.restart != "temporary" and self._is_starting_up():
                     error.startup_of_ = self._cell.system.name
+            await withhold(error)  # noqa: ASYNC120
             raise
 
     def _is_starting_up(self) -> bool:

@@ -17,13 +17,14 @@ from trio.lowlevel import (
     in_trio_task,
 )
 
-from actors._errors import ActorStopped, MailboxFull
+from actors._errors import ActorError, ActorStopped, MailboxFull
 from actors._model.core._current import CANCELLABLE_TASK, current_cell
 from actors._model.core._deadlock import begin_ask, end_ask
 from actors._model.core._execution import execution_of
 from actors._model.core._internals import queue_of
 from actors._model.core._open_scopes import uncancelled_task
 from actors._model.core._raises import declared_for, log_unreceived
+from actors._model.core._sigterm import withhold
 from lifecycle._util._error_observers import report_received
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.stopping._intake import Intake
@@ -121,7 +122,11 @@ class Stream[T]:
     async def open_(self) -> None:
         """Send the request, in the system's run."""
         await checkpoint_if_cancelled()
-        await self._send(await self._choose())
+        try:
+            await self._send(await self._choose())
+        except ActorError as error:
+            await withhold(error)  # noqa: ASYNC120
+            raise
 
     async def _send(self, ref: Ref[Any]) -> None:
         while True:
@@ -239,7 +244,7 @@ class Stream[T]:
         return len(reader.streams) > (self.ask_ in reader.streams)
 
     @property
-    def may_be_passed_on_(self) -> bool:
+    def _may_be_passed_on(self) -> bool:
         """Whether the request has failed in a way that `wait_` may repair."""
         ask = self.ask_
         return self._successor is not None and ask is not None and ask.error is not None and not ask.has_begun
@@ -257,14 +262,17 @@ class Stream[T]:
                 finally:
                     if is_tracked:
                         end_ask(ask)
-            elif self.may_be_passed_on_ and (successor := self._successor_of(self._ref, ask.error)) is not None:
+            elif self._may_be_passed_on and (successor := self._successor_of(self._ref, ask.error)) is not None:
                 self._end_request(ask.cell.system.shutdown_.intake)
                 try:
                     await self._send(successor)
-                except BaseException:
+                except BaseException as error:
                     self.ask_ = ask  # The block is still open, and a further read raises the first error.
+                    await withhold(error)  # noqa: ASYNC102 (it does not wait after a cancellation)
                     raise
             else:
+                if ask.error is not None:
+                    await withhold(ask.error)
                 return
 
     def take_(self) -> T:
