@@ -18,6 +18,8 @@ MOST_NAMES: Final = 65536
 HEAD: Final = 6
 """The size in bytes of the meta prefix for a class with an interned name."""
 
+_NUMBERED: Final = b"\x92\xce"
+
 
 @final
 class NamesSent:
@@ -80,6 +82,12 @@ class NamesSent:
         self.heads[name] = head = head_of(number)
         return head
 
+    def adopt_(self, meta: bytes, names: NamesReceived) -> bytes:
+        """Return the meta of a message that was encoded for another link, whose table is `names`, for this one."""
+        if not meta.startswith(_NUMBERED):
+            return meta
+        return self.head(names.name(int.from_bytes(meta[len(_NUMBERED) : HEAD]))) + meta[HEAD:]
+
 
 @final
 class NamesReceived:
@@ -122,4 +130,4 @@ class NamesReceived:
 
 def head_of(number: int) -> bytes:
     """Encode a two-item array header and `number` as a fixed-width uint32."""
-    return b"\x92\xce" + number.to_bytes(4, "big")
+    return _NUMBERED + number.to_bytes(4, "big")

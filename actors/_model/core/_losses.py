@@ -121,6 +121,7 @@ DISCONNECTED: Final = Reason(
     level=logging.WARNING,
     fails_batch=True,
 )
+NODE_SHUT_DOWN: Final = attrs.evolve(DISCONNECTED, detail=" because its node had shut down")
 UNCONFIRMED: Final = Reason(
     " whose delivery its node has not confirmed",
     "Use ask() to get the error, or a job or channel to keep the message.",

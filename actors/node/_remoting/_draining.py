@@ -27,6 +27,7 @@ class Draining:
         if link is not None and link is not self._announced_on and local.system.is_shutting_down_ and is_between_nodes:
             self._announced_on = link
             link.press(Frame(Operation.DRAINING))
+            self._session.sent_tells.probe()  # Its answer follows the requests that have crossed the news.
 
     def on_announced(self) -> None:
         """Apply the peer's announcement."""

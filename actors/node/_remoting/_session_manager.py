@@ -1,5 +1,6 @@
 """Admit links, assign them to sessions, and handle disconnects and reconnects."""
 
+from contextlib import suppress
 from typing import Final, final
 
 import attrs
@@ -21,6 +22,7 @@ lazy from actors.node._settings import NodeSettings
 lazy from transport.link._link import Link
 
 from ._error_codec import pack
+from ._sent_tells import read_counts
 from ._session import PeerSession, close_reason
 lazy from ._local_node import LocalNode
 
@@ -35,6 +37,8 @@ class SessionOffer(Struct, frozen=True):
 
     session: int
     fresh: int
+    counts_tells: bool = False
+    """Whether the node sends `RECEIVED` frames."""
 
 
 _read_resume = msgspec.msgpack.Decoder(SessionOffer).decode
@@ -52,6 +56,8 @@ class SessionManager:
         self._local = local
         self._patience = settings.patience
         self._close_timeout = settings.links.close
+        self._report_timeout = settings.links.close + settings.links.dead
+        """A peer reports its tells on a new link only once it has closed the old one."""
         self.links: Links = Links(
             Identity(settings.name, settings.cluster, settings.fingerprint, token=settings.token),
             self._receive,
@@ -71,8 +77,10 @@ class SessionManager:
         self._negotiating: dict[Link, tuple[PeerSession | None, int]] = {}
         """Links that are waiting for the peer's `SessionOffer`."""
         self._by_link: dict[Link, PeerSession] = {}
-        self._next: dict[PeerSession, tuple[Link, list[Frame]]] = {}
-        """Replacement links that are waiting for the old link to close, with their buffered frames."""
+        self._next: dict[PeerSession, tuple[Link, list[tuple[Frame, Lane]]]] = {}
+        """New links that wait for the old link to close or for the peer's report, with their buffered frames."""
+        self._flushing: set[str] = set()
+        """The peers that may still reconnect to a node that leaves, in order to get its last tells."""
         self._refused: dict[Link, int] = {}
 
     def notify_change(self) -> None:
@@ -90,18 +98,31 @@ class SessionManager:
     async def leave(self) -> None:
         """Close all links gracefully, and reject new ones."""
         self._local.is_leaving = True
-        await self.part([link.peer.node for link in self.links if link.peer is not None])
+        linked = (link.peer.node for link in self.links if link.peer is not None)
+        await self.part(list(dict.fromkeys((*linked, *self._local.sessions))))
 
     async def part(self, nodes: list[str]) -> None:
-        """Close the links to `nodes` gracefully, and wait until they have closed."""
-        with trio.move_on_after(self._close_timeout):
-            for session in [session for name, session in self._local.sessions.items() if name in nodes]:
-                await session.flush()
-        links = {name: link for name in nodes if (link := self.links.to(name)) is not None}
-        for link in links.values():
+        """Deliver the last messages to `nodes`, close their links gracefully, and wait until those have closed."""
+        async with trio.open_nursery() as nursery:
+            for name in nodes:
+                nursery.start_soon(self._part_from, name)
+
+    async def _part_from(self, node: str) -> None:
+        session = self._local.sessions.get(node)
+        if session is not None:
+            self._flushing.add(node)
+            try:
+                with trio.move_on_after(self._close_timeout):
+                    await session.flush()
+            finally:
+                self._flushing.discard(node)
+        if (link := self.links.to(node)) is not None:
+            if session is not None and session.link is link:
+                session.report_received(link)
             link.close()
-        for name in links:
-            await self.links.gone(name)
+            await self.links.gone(node)
+        if session is not None and not session.is_up:
+            self.lose(session, "the local node disconnected")
 
     def give_up(self, node: str, why: str) -> None:
         """Abort the link to `node` and end its session immediately."""
@@ -121,16 +142,18 @@ class SessionManager:
         self._local.remove_session(session)
         self.notify_change()
 
-    def _await_reconnect(self, session: PeerSession, why: str) -> None:
-        """End the session unless the peer reconnects within `patience`."""
-        disconnects = session.disconnects
+    def _await_reconnect(self, session: PeerSession, why: str, seconds: float) -> None:
+        """End the session unless it has a link within `seconds`. This replaces an earlier limit."""
 
         def expire() -> None:
-            if not session.is_up and session.disconnects == disconnects:
+            if not session.is_up and session.lost is None and session.reconnect_timer is expire:
+                if session in self._next:
+                    self._next[session][0].cut()
                 self.lose(session, why)
 
+        session.reconnect_timer = expire
         # A system timer, not a task of the node: it must fire even if `NodeActor` crashes or is killed meanwhile.
-        self._local.system.timers.call_after(self._patience, expire)
+        self._local.system.timers.call_after(seconds, expire)
 
     # -- link callbacks
 
@@ -141,7 +164,7 @@ class SessionManager:
     def _opened(self, link: Link, restarted: bool) -> None:
         assert link.peer is not None
         self._local.link_counters.begin(link.peer.node, link)
-        if self._local.is_leaving:
+        if self._local.is_leaving and link.peer.node not in self._flushing:
             link.close()
             return
         session = self._local.sessions.get(link.peer.node)
@@ -150,7 +173,7 @@ class SessionManager:
             session = None
         fresh = id_random().getrandbits(62) + 1
         self._negotiating[link] = session, fresh
-        link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh))))
+        link.press(Frame(Operation.SESSION, meta=pack(SessionOffer(session.id if session else 0, fresh, True))))
 
     def _receive(self, link: Link, data: bytes, priority: Lane) -> None:
         try:
@@ -167,15 +190,22 @@ class SessionManager:
                 return
             inbound = session.inbound
             if inbound is not None and inbound.link is link:
-                inbound.take(frame)
+                inbound.take(frame, priority)
             elif session in self._next and self._next[session][0] is link:
-                self._next[session][1].append(frame)
+                self._next[session][1].append((frame, priority))
+                if not session.is_up:
+                    self._begin(session)
         except OperationUnknown as error:
             session = self._by_link.get(link)
             if session is not None:
                 session.refuse(error.id, error)
         except (Refused, msgspec.MsgspecError) as error:
             self._refuse(link, error)
+        except Exception:
+            # The link closes and skips the rest of this bundle. A later tell would be counted in place of those.
+            if (session := self._by_link.get(link)) is not None and session.link is link:
+                session.inbound = None
+            raise
 
     def _refuse(self, link: Link, error: Exception) -> None:
         refused = self._refused[link] = self._refused.get(link, 0) + 1
@@ -197,12 +227,35 @@ class SessionManager:
             # Both sides derive the same random ID, so neither can mistake this session for an earlier one.
             session = PeerSession(fresh ^ theirs.fresh, link.peer.node, self._local)
             self._local.sessions[link.peer.node] = session
+        session.peer_counts_tells = theirs.counts_tells
         self._by_link[link] = session
+        self._next[session] = link, []  # Buffer, so that nothing overtakes frames on the old link.
         if session.link is None:
-            session.begin(link)
-            self.notify_change()
+            self._report_and_begin(session)
+
+    def _report_and_begin(self, session: PeerSession) -> None:
+        """Continue on the next link, now that no tell can arrive on the old one."""
+        link, buffered = self._next[session]
+        session.report_received(link)
+        if session.sent_tells and session.peer_counts_tells and not buffered:
+            self._await_reconnect(session, "the peer did not resume the session", self._report_timeout)
         else:
-            self._next[session] = link, []  # Buffer, so that nothing overtakes frames on the old link.
+            self._begin(session)
+
+    def _begin(self, session: PeerSession) -> None:
+        link, buffered = self._next.pop(session)
+        received = None
+        if buffered and (first := buffered[0][0]).operation == Operation.RECEIVED:
+            with suppress(msgspec.MsgspecError):  # It is refused below.
+                received = read_counts(first.meta)
+        session.begin(link, received)
+        for frame, priority in buffered:
+            try:
+                if session.inbound is not None:
+                    session.inbound.take(frame, priority)
+            except (Refused, msgspec.MsgspecError) as error:
+                self._refuse(link, error)
+        self.notify_change()
 
     def _expired(self, link: Link, frame: Frame) -> None:
         session = self._by_link.get(link)
@@ -221,27 +274,20 @@ class SessionManager:
         session = self._by_link.pop(link, None)
         if session is None:
             return
-        waiting = self._next.get(session)
+        why = Why.CANCELLED if link.lost is None else link.lost.why
+        waiting, clean = self._next.get(session), why is Why.REPLACED
         if waiting is not None and waiting[0] is link:
             del self._next[session]
+            if session.is_up:
+                return
+        elif session.link is link:
+            # The close of a replaced link can arrive before the first frame of its successor.
+            clean = link.heard_out and (waiting is not None or why is Why.REPLACED)
+            session.interrupt(link, clean=clean)
+        else:
             return
-        if session.link is not link:
-            return
-        why = Why.CANCELLED if link.lost is None else link.lost.why
-        # The close of a replaced link can arrive before the first frame of its successor.
-        clean = link.heard_out and (waiting is not None or why is Why.REPLACED)
-        session.interrupt(link, clean=clean)
-        if waiting is not None:
-            del self._next[session]
-            successor, buffered = waiting
-            session.begin(successor)
-            for frame in buffered:
-                try:
-                    if session.inbound is not None:
-                        session.inbound.take(frame)
-                except (Refused, msgspec.MsgspecError) as error:
-                    self._refuse(successor, error)
-            self.notify_change()
+        if session in self._next:
+            self._report_and_begin(session)
         elif why is Why.CLOSED or (why is Why.PEER_CLOSED and not link.peer_failed_):
             self.lose(session, "the peer disconnected" if why is Why.PEER_CLOSED else "the local node disconnected")
         else:
@@ -249,4 +295,4 @@ class SessionManager:
             if why is not Why.CANCELLED and not clean:
                 _log.warning("Disconnected from node %r (%s). Messages in flight may be lost.", session.node, reason)
                 self.links.note_failure_(session.node)
-            self._await_reconnect(session, reason)
+            self._await_reconnect(session, reason, self._patience)
