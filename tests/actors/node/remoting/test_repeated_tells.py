@@ -4,16 +4,21 @@ import random
 from contextlib import suppress
 from dataclasses import dataclass
 
+import msgspec
 import pytest
 import trio
 
 from actors import Inbox, MailboxFull
 from actors._model.core._internals import core_of
 from actors.node._remoting import _sent_tells
+from actors.node._remoting._session_manager import SessionOffer
 from tests._scale import scaled
 from tests.actors._systems import Doer, DoNow
 from tests.actors.node._pair import Ask, Note, Recorder, Watch, open_pair
 from tests.actors.node.remoting.test_sessions import exported
+from tools.conformance import ROOT
+from transport._framing._bundle import read_bundle
+from transport._framing._frame import Operation, read_frame
 
 
 def swallow(cable, *ends):
@@ -221,3 +226,13 @@ async def test_a_sender_waits_while_too_much_is_unconfirmed(autojump_clock, monk
         await trio.sleep(0.1)
         assert log == list(range(len(log)))
         assert not pair.a.home_.sessions["b"].sent_tells
+
+
+def test_frames_of_format_1_1_are_read():
+    """Never regenerate the fixture."""
+    control, _ = read_bundle((ROOT / "tests" / "formats" / "wire-1.1").read_bytes())
+    offer, received, draining = (read_frame(data, 0.0) for data in control)
+    operations = offer.operation, received.operation, draining.operation
+    assert operations == (Operation.SESSION, Operation.RECEIVED, Operation.DRAINING)
+    assert msgspec.msgpack.decode(offer.meta, type=SessionOffer) == SessionOffer(7, 9, counts_tells=True)
+    assert _sent_tells.read_counts(received.meta) == (70_000, 3)
