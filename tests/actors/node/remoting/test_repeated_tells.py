@@ -7,15 +7,18 @@ from dataclasses import dataclass
 import msgspec
 import pytest
 import trio
+from opentelemetry.sdk.trace import TracerProvider
 
-from actors import Inbox, MailboxFull
+from actors import ActorCrashed, Child, Inbox, MailboxFull, one_for_one
 from actors._model.core._internals import core_of
 from actors.node._remoting import _sent_tells
 from actors.node._remoting._session_manager import SessionOffer
+from actors.tracing import OpenTelemetryTracer
 from tests._scale import scaled
 from tests.actors._systems import Doer, DoNow
-from tests.actors.node._pair import Ask, Note, Recorder, Watch, open_pair
+from tests.actors.node._pair import Ask, Fail, Note, Recorder, Watch, open_pair
 from tests.actors.node.remoting.test_sessions import exported
+from tests.actors.node.remoting.test_trace_context import HandlerActor, Record, request
 from tools.conformance import ROOT
 from transport._framing._bundle import read_bundle
 from transport._framing._frame import Operation, read_frame
@@ -197,6 +200,38 @@ async def test_a_tell_to_an_actor_that_its_nodes_shutdown_has_stopped_is_lost(au
         ref.tell(Note(2))
         assert lost(pair.here) == 1
         assert "//b/recorder lost a message (Note)" in caplog.text
+
+
+async def test_tells_to_a_crashed_actor_are_lost_on_either_node(autojump_clock):
+    async with open_pair() as pair:
+        supervisor = await pair.there.supervise(one_for_one())
+        local = await supervisor.start(Child(Recorder, [], restart="temporary"))
+        pair.b.export(local, "recorder")
+        ref = await pair.find("recorder", Recorder)
+        swallow(pair.cable, 1)
+        with pytest.raises(ActorCrashed):
+            await local.ask(Fail())
+        await local.wait_stopped()
+        before = lost(pair.there)
+        ref.tell(Note(1))
+        await reconnect(pair.cable)
+        await ref.wait_stopped()
+        ref.tell(Note(2))
+    assert (lost(pair.here), lost(pair.there) - before) == (1, 1)
+
+
+async def test_a_repeated_tell_keeps_its_trace_and_baggage(autojump_clock):
+    seen = []
+    async with open_pair(tracer=OpenTelemetryTracer(TracerProvider())) as pair:
+        pair.b.export(await pair.there.spawn(HandlerActor, seen), "recorder")
+        ref = await pair.find("recorder", HandlerActor)
+        swallow(pair.cable, 0)
+        with request("tenant", 2):
+            ref.tell(Record())
+        ref.tell(Record())
+        await reconnect(pair.cable)
+        await trio.sleep(0.1)
+    assert seen == [("tenant", 2, "x"), (None, 0, None)]
 
 
 async def test_a_sender_waits_while_too_much_is_unconfirmed(autojump_clock, monkeypatch):
