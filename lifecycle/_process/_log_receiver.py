@@ -39,7 +39,7 @@ MAX_THREADS: Final = 100
 LOG_TIMEOUT: Final = 1.0
 """Seconds for the last records of a call or of a child. Their thread then continues alone."""
 
-_THREADS: Final = trio.lowlevel.RunVar[trio.CapacityLimiter]("tenure_log_threads")
+_THREADS: Final = trio.lowlevel.RunVar[trio.CapacityLimiter | None]("tenure_log_threads", default=None)
 
 
 @final
@@ -107,7 +107,7 @@ class RecordReceiver:
                     await self._handle_received()
 
     async def _handle_received(self) -> None:
-        if (threads := _THREADS.get(None)) is None:
+        if (threads := _THREADS.get()) is None:
             _THREADS.set(threads := trio.CapacityLimiter(MAX_THREADS))
         while self._lines or self._in_order.locked():
             try:
