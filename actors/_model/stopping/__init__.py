@@ -2,7 +2,8 @@
 
 The rule of a graceful shutdown, with the times for the default timeout of 30 s:
 
-1. It stops the intake, and every actor stays open until all have finished their work.
+1. It stops the intake, and every actor stays open until all have finished their work. That includes the tasks and
+   retries that handlers have begun in the last 5 s; see `core._follow_ups`.
 2. An actor's timers and tasks continue while others send to it, or while its parent, a later sibling or an actor that
    needs it has work. One that gives those actors new work ends.
 3. Actors then stop before the actors that they use, and the messages of a `stopping` hook are handled. Unrelated hooks

@@ -8,6 +8,8 @@ import trio
 from actors import Actor, Child, Inbox, batched, method, one_for_one, open_system
 from actors.node import in_process
 
+from ._signals import service
+
 
 class Mailer(Actor):
     """Starts a task of `seconds` for each number, which then passes it to `output`."""
@@ -341,3 +343,42 @@ async def test_tasks_in_a_child_process_finish():
         assert results == [1]
         await mailer.send(Mailer.plain(2))
     assert (results, system.report.is_healthy()) == ([1, 2], True)
+
+
+SERVICE = """
+import signal
+from actors._model.core import _follow_ups
+
+_follow_ups.MAX_SECONDS = 2
+
+class Downloader(Actor):
+    @method
+    def follow(self) -> None:
+        self.context.start_soon(trio.sleep_forever)
+
+    @method
+    def download(self, writer: Ref[Call[Writer]]) -> None:
+        self.context.start_soon(self.fetch, writer)
+
+    async def fetch(self, writer):
+        await trio.sleep(0.2)
+        await writer.send(Writer.add(1))
+
+async def main(system):
+    writer = await system.spawn(Writer)
+    old, young = [await system.spawn(Downloader, name=name) for name in ("old", "young")]
+    await old.ask(Downloader.follow())
+    await system.wait_idle()
+    young.tell(Downloader.download(writer))
+    young.tell(Downloader.follow())
+    signal.raise_signal(signal.SIGTERM)
+    await system.wait_stopped()
+"""
+
+
+@pytest.mark.system
+def test_service_finishes_its_tasks_at_a_signal_and_logs_no_old_reader(tmp_path):
+    with service(tmp_path, SERVICE) as process:
+        status, output, errors = process.finish()
+    assert (status, output) == (0, "saved 1\n")
+    assert ("/young lost a start_soon task" in errors, "/old" in errors) == (True, False), errors
