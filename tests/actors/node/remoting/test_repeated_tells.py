@@ -212,12 +212,11 @@ async def test_tells_to_a_crashed_actor_are_lost_on_either_node(autojump_clock):
         with pytest.raises(ActorCrashed):
             await local.ask(Fail())
         await local.wait_stopped()
-        before = lost(pair.there)
         ref.tell(Note(1))
         await reconnect(pair.cable)
         await ref.wait_stopped()
         ref.tell(Note(2))
-    assert (lost(pair.here), lost(pair.there) - before) == (1, 1)
+        assert (lost(pair.here), lost(pair.there)) == (1, 1)
 
 
 async def test_a_repeated_tell_keeps_its_trace_and_baggage(autojump_clock):
