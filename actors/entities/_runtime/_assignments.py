@@ -3,8 +3,10 @@
 Design: A turn that sets a field to its default leaves the serialized state as it was. Unless that state is stored, a
 later default would replace the choice. Python has no hook for an assignment, so this module finds the instructions that
 may write in a handler and in the application's functions that it names. `sys.monitoring` reports when one of them runs,
-and the frame shows whether its target is a part of the state. That is switched on only during the turns of a handler
-that has such instructions, and only while the store lacks the state or one of its fields.
+and the frame shows whether its target is a part of the state. That reads the target's properties a second time.
+
+Monitoring is switched on only for a handler that has such instructions, and only while the store lacks the state or one
+of its fields. Switching is slow, so it stays on for the next such turn, until an event finds that no turn is watching.
 
 Rejected:
 
@@ -19,8 +21,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, lru_cache
-from threading import Lock
-from types import CodeType, FunctionType, ModuleType
+from threading import RLock
+from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any, Final, NamedTuple, final
 
 from actors._model.core._methods._decorator import Method
@@ -64,9 +66,9 @@ type Writers = Mapping[int, tuple[CodeType, dict[int, _Write]]]
 """Code objects, by their IDs because equal ones are monitored separately, each with its writes by offset."""
 
 _current: Final[ContextVar[AssignmentWatch | None]] = ContextVar("assignment_watch", default=None)
-_monitored: Final[dict[int, dict[int, _Write]]] = {}
+_monitored: Final[dict[int, tuple[CodeType, dict[int, _Write]]]] = {}
 _watch_counts: Final = Counter[int]()
-_lock: Final = Lock()
+_lock: Final = RLock()
 
 
 @final
@@ -78,12 +80,12 @@ class AssignmentWatch:
         self._state: object = None
         self._parts: dict[int, object] = {}
         with _lock:
-            self._tool = tool = _monitoring_tool()
+            tool = _monitoring_tool()
             self._writers: Writers = {} if tool < 0 else writers
             for key, (code, writes) in self._writers.items():
                 _watch_counts[key] += 1
-                if _watch_counts[key] == 1:
-                    _monitored[key] = writes
+                if key not in _monitored:
+                    _monitored[key] = code, writes
                     sys.monitoring.set_local_events(tool, code, sys.monitoring.events.INSTRUCTION)
         self.has_assigned: bool = tool < 0  # A needless row is better than a lost choice.
         _current.set(self)
@@ -92,11 +94,8 @@ class AssignmentWatch:
         """Stop watching, and return `has_assigned`."""
         writers, self._writers = self._writers, {}
         with _lock:
-            for key, (code, _) in writers.items():
+            for key in writers:
                 _watch_counts[key] -= 1
-                if not _watch_counts[key]:
-                    del _watch_counts[key], _monitored[key]
-                    sys.monitoring.set_local_events(self._tool, code, 0)
         return self.has_assigned
 
     def is_to_state(self, write: _Write, variables: Mapping[str, Any]) -> bool:
@@ -104,13 +103,19 @@ class AssignmentWatch:
         for step in write.target.steps:
             if step == _ITEM:
                 return self._is_part(value)
-            if step == _CALL:  # Its result is unknown, but an accessor such as `self.options()` is likely.
-                owner = getattr(value, "__self__", None)
-                return not write.is_call and (owner is self._entity or self._is_part(owner))
+            if step == _CALL:
+                return not write.is_call and self._is_accessor(value)
             value = getattr(value, step, None)
         if value is self._entity:
             return write.attribute == "state"
         return (not write.is_call or isinstance(value, _CONTAINERS)) and self._is_part(value)
+
+    def _is_accessor(self, function: object) -> bool:
+        """Return whether a call such as `self.options()` is likely to have returned a part of the state."""
+        if not isinstance(function, MethodType):
+            return False
+        owner = function.__self__
+        return "state" in function.__code__.co_names if owner is self._entity else self._is_part(owner)
 
     def _is_part(self, value: object) -> bool:
         if (state := vars(self._entity).get("state")) is not self._state:
@@ -130,8 +135,14 @@ def _monitoring_tool() -> int:
 
 
 def _on_instruction(code: CodeType, offset: int) -> object:
-    if (write := _monitored.get(id(code), {}).get(offset)) is None:
-        return sys.monitoring.DISABLE
+    with _lock:
+        if not _watch_counts[key := id(code)]:
+            del _watch_counts[key]
+            _monitored.pop(key, None)
+            sys.monitoring.set_local_events(_monitoring_tool(), code, 0)
+            return None
+        if (write := _monitored[key][1].get(offset)) is None:
+            return sys.monitoring.DISABLE
     watch = _current.get()
     if watch is not None and not watch.has_assigned:
         variables = sys._getframe(1).f_locals  # pyright: ignore[reportPrivateUsage]

@@ -46,6 +46,9 @@ def entity(state_type, action=lambda self, msg: None, **variables):
         def get_options(self):
             return self.state.options
 
+        def get_cache(self):
+            return {}
+
     for name, value in variables.items():
         setattr(Holder, name, value)
     return Holder
@@ -140,6 +143,7 @@ READS = [
     "return self.state.mail",
     "if msg.flag: self.state.mail = True",
     "self.last = self.state.inner",
+    "self.get_cache()['mail'] = self.state.mail",
     "self.cache = {}; self.cache['mail'] = self.state.mail; self.cache.clear()",
     "result = {}; result['inner'] = self.state.inner; result.update(self.state.options)",
     "options = self.state.options.copy(); options['mail'] = True",
@@ -237,6 +241,7 @@ async def test_concurrent_turns_store_only_their_own_committed_choices(autojump_
             nursery.start_soon(act, "declines, but fails", ActorCrashed)
             nursery.start_soon(act, "declines, but is late", trio.TooSlowError)
         assert [key async for key, _ in entities.states(Customer)] == ["declines", "declines too"]
+    Consent().withdraw()
     assert not any(sys.monitoring.get_local_events(tool, Consent.withdraw.__code__) for tool in (3, 4))
 
 

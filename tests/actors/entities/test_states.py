@@ -78,12 +78,13 @@ def outside(url):
 
 async def test_a_prefix_is_plain_text_and_no_entity_is_activated(store):
     async with serving(store) as entities:
-        await write(entities, {key: f"of {key!r}" for key in [*KEYS, "deleted"]} | {"default": ""})
+        texts = {key: f"of {key!r}" for key in KEYS} | {"default": ""}
+        await write(entities, texts | {"deleted": "text"})
         await entities.ref(Note, "deleted").send(Note.remove())
         await entities.ref(Other, "a").send(Other.set("other"))
     async with serving(store) as entities:
         for prefix in [*KEYS, "a_", "none"]:
-            expected = [(key, f"of {key!r}") for key in sorted(KEYS) if key.startswith(prefix)]
+            expected = [(key, texts[key]) for key in sorted(texts) if key.startswith(prefix)]
             assert await listed(entities, prefix=prefix) == expected
         assert [each.activations for each in entities.snapshot().types] == [0, 0]
 
