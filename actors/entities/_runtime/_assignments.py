@@ -108,7 +108,7 @@ class AssignmentWatch:
             value = getattr(value, step, None)
         if value is self._entity:
             return write.attribute == "state"
-        return (not write.is_call or isinstance(value, _CONTAINERS)) and self._is_part(value)
+        return self._is_part(value) and (not write.is_call or isinstance(value, _CONTAINERS))
 
     def _is_accessor(self, function: object) -> bool:
         """Return whether a call such as `self.options()` is likely to have returned a part of the state."""
@@ -156,7 +156,7 @@ def _on_instruction(code: CodeType, offset: int) -> object:
 
 def find_writers(handler: Callable[..., object], classes: Iterable[type[object]]) -> Writers:
     """Return the application's code that `handler` may run, and that may write. It may call methods of `classes`."""
-    namespaces: dict[int, Any] = {id(base): base for cls in classes for base in cls.__mro__}
+    namespaces: dict[int, Mapping[str, Any]] = {id(base): vars(base) for cls in classes for base in cls.__mro__}
     own_package = handler.__module__.partition(".")[0]
     functions = [*_functions_in(handler)]
     writers: dict[int, tuple[CodeType, dict[int, _Write]]] = {}
@@ -169,8 +169,8 @@ def find_writers(handler: Callable[..., object], classes: Iterable[type[object]]
         writers |= {id(code): (code, writes) for code in codes if (writes := _writes_in(code))}
         names = [name for code in codes for name in code.co_names]
         named = [*map(function.__globals__.get, names), *_captured_by(function)]
-        namespaces |= {id(each): each for each in named if issubclass(type(each), type | ModuleType)}
-        named += [vars(each).get(name) for each in namespaces.values() for name in names]
+        namespaces |= {id(each): vars(each) for each in named if issubclass(type(each), type | ModuleType)}
+        named += [each.get(name) for each in namespaces.values() for name in names]
         for found in (found for each in named for found in _functions_in(each)):
             if found not in functions and len(functions) < _MAX_FUNCTIONS:
                 functions.append(found)
@@ -212,7 +212,7 @@ def _writes_in(code: CodeType) -> dict[int, _Write]:
         stack = [_Path()] * (code.co_stacksize + 1) + stacks_at_jumps.get(instruction.offset, stack)
         if (write := _write_of(instruction, stack)) is not None and write.target.variable.isidentifier():
             writes[instruction.offset] = write
-        if instruction.jump_target is not None:
+        if instruction.opcode in dis.hasjump:
             stacks_at_jumps[instruction.jump_target] = _resized(stack, instruction, jump=True)
         stack = _stack_after(instruction, stack)[-code.co_stacksize :]
     return writes
@@ -230,7 +230,7 @@ def _write_of(instruction: dis.Instruction, stack: list[_Path]) -> _Write | None
 
 
 def _stack_after(instruction: dis.Instruction, stack: list[_Path]) -> list[_Path]:
-    name, argument = instruction.opname, instruction.argval
+    name, argument, number = instruction.opname, instruction.argval, instruction.arg or 0
     after = _resized(stack, instruction, jump=False)
     if "LOAD_FAST" in name or name == "LOAD_DEREF":
         variables = [argument] if isinstance(argument, str) else argument[name.startswith("STORE") :]
@@ -240,14 +240,14 @@ def _stack_after(instruction: dis.Instruction, stack: list[_Path]) -> list[_Path
     elif name == "LOAD_ATTR" and argument != "__dict__":
         after[len(stack) - 1] = stack[-1].then(argument)
     elif name == "COPY":
-        after[-1] = stack[-argument]
+        after[-1] = stack[-number]
     elif name == "SWAP":
-        after[-1], after[-argument] = stack[-argument], stack[-1]
+        after[-1], after[-number] = stack[-number], stack[-1]
     elif name == "BINARY_OP" and instruction.argrepr == _ITEM:
         after[-1] = after[-1].then(_ITEM)
     elif name in ("CALL", "CALL_KW"):
         variable, steps = function = after[-1]
-        if variable in ("global getattr", "global vars") and argument:
+        if variable in ("global getattr", "global vars") and number:
             after[-1] = stack[len(after) + 1].then(_ITEM)
         elif steps and steps[-1] in _LOOKUPS:
             after[-1] = _Path(variable, (*steps[:-1], _ITEM))
