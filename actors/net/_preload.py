@@ -14,6 +14,7 @@ PACKAGES: Final = ("actors", "lifecycle")
 
 MODULES: Final = (
     "_tenure.lazy_names",
+    "actors._model.core._abandoned",
     "actors._model.core._calls._batches",
     "actors._model.core._calls._handler",
     "actors._model.core._calls._readers",

@@ -277,7 +277,7 @@ class Injector:
             crash_after(crash)
             return answer
 
-        return CallHandler(faulty, execution, handler.raises, handler.is_shielded)
+        return CallHandler(faulty, execution, handler.raises)
 
     async def _apply_before_call(self, call: RunningCall) -> tuple[list[object], Fault | None]:
         """Apply the faults that precede the method of `call`. Return its messages, and a crash that must follow it."""

@@ -1,6 +1,6 @@
 """Shared messages, actors and helpers for tests of the actor model."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 import attrs
 import trio
@@ -39,6 +39,8 @@ class Ask(Request[int]):
 @attrs.frozen
 class AskSlowly(Request[int]):
     """A request that records its number, sleeps for `seconds`, records its negation, and replies with the number."""
+
+    shield: ClassVar[bool] = False
 
     n: int
     seconds: float = 1.0

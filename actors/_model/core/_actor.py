@@ -78,7 +78,7 @@ class Actor(Generic[M_contra]):
     """The mailbox limit and overflow policy. `spawn(mailbox=...)` overrides it."""
 
     cancel_abandoned: ClassVar[bool] = True
-    """Whether cancelling an ask also cancels its async handler. A message class opts out with `shield = True`."""
+    """Whether cancelling an ask also cancels its async handler. The `shield` of a method or message overrides this."""
 
     inline: ClassVar[bool] = True
     """Whether `ask` may run a synchronous handler on the caller's stack while the actor is idle.
@@ -189,3 +189,9 @@ class Actor(Generic[M_contra]):
 def is_actor(what: object) -> TypeGuard[Actor[Any]]:
     """Return whether `what` is an `Actor` instance."""
     return isinstance(what, Actor)
+
+
+def finishes_abandoned(actor: Actor[Any], message_type: type[object]) -> bool:
+    """Return whether the running handler of `message_type` finishes, however long that takes, if its caller leaves."""
+    shield = actor.handlers_.shield_of(message_type)
+    return not actor.cancel_abandoned if shield is None else shield

@@ -46,7 +46,11 @@ class Request(Generic[R]):
     __slots__: ClassVar[tuple[str, ...]] = ()
 
     shield: ClassVar[bool] = False
-    """Whether a running handler continues when the ask is cancelled."""
+    """Whether a running handler finishes when the ask is cancelled. A class that sets False has it cancelled at once.
+
+    If no subclass sets this, Tenure cancels the handler, but may first give it up to 5 s if it seems to have half
+    changed its actor. Set it wherever the outcome matters.
+    """
 
     control: ClassVar[bool] = False
     """Whether the message uses the mailbox's control queue, which has priority over ordinary messages."""
@@ -144,9 +148,11 @@ def is_control(message_type: type[object]) -> bool:
     return getattr(message_type, "control", False) is True
 
 
-def is_shielded(message_type: type[object]) -> bool:
-    """Return whether this class asks that its handlers continue when their ask is cancelled."""
-    return getattr(message_type, "shield", False) is True
+def declared_shield(message_type: type[object]) -> bool | None:
+    """Return the `shield` of this class, or None if it has only the default of `Request`."""
+    owner = next((base for base in message_type.__mro__ if "shield" in vars(base)), Request)
+    shield = None if owner is Request else getattr(message_type, "shield", None)
+    return shield if isinstance(shield, bool) else None
 
 
 class ControlTypes(dict[type[object], bool]):

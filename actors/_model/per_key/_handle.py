@@ -84,7 +84,7 @@ class PerKey[K: Hashable, M]:
         try:
             ref = table.recipient(key, msg)
         except MailboxFull:  # A retry needs a key to expire first.
-            await table.slice.charge_request()
+            await table.slice.charge_request()  # noqa: ASYNC120 (shielded)
             raise
         while True:
             try:
@@ -105,7 +105,7 @@ class PerKey[K: Hashable, M]:
         try:
             ref = table.recipient(key, msg, True)
         except MailboxFull:  # as in `send`
-            await table.slice.charge_request()
+            await table.slice.charge_request()  # noqa: ASYNC120 (shielded)
             raise
         began, was_passed_on = 0.0 if timeout is None else table.clock(), False
         while True:

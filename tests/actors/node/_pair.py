@@ -3,7 +3,7 @@
 import random
 from collections.abc import AsyncGenerator
 from contextlib import asynccontextmanager
-from typing import Any
+from typing import Any, ClassVar
 
 import attrs
 import trio
@@ -133,6 +133,8 @@ class Ask(Request[int]):
 @attrs.frozen
 class Slowly(Request[int]):
     """A delayed `Ask` that also records its negated number on completion."""
+
+    shield: ClassVar[bool] = False
 
     n: int
     seconds: float = 1.0

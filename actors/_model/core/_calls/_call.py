@@ -25,6 +25,8 @@ from lifecycle._tasks._task import enclosing_tasks
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exception_tree import leaves
 from lifecycle._util._exceptions import split_failure
+lazy from actors._model.core._abandoned import end_call
+lazy from actors._model.core._actor import finishes_abandoned
 lazy from actors._model.core._blocking import BlockingCall
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._deadlock import BlockingWaits
@@ -90,14 +92,17 @@ class RunningCall:
         return self in self._calls.running and self.task in enclosing_tasks(task)
 
     def abandon(self) -> None:
-        """Cancel the call unless it is shielded, because its caller has left."""
+        """End the call unless it is shielded, because its caller has left."""
         slots = self._calls.slots if self.execution.is_subscription else None
-        if self._actor is not None and self._actor.cancel_abandoned and not self.handler.is_shielded:
+        if self._actor is None or finishes_abandoned(self._actor, self.kind):
+            if slots is not None:
+                slots.unread.add(self)
+        elif self.execution.streams:
             self.cell.system.interrupts.cancel(self.scope)
             if slots is not None:
                 slots.pause_for(self)
-        elif slots is not None:
-            slots.unread.add(self)
+        else:
+            end_call(self, self._actor)
         if self.window is not None:
             self.window.wake()
 

@@ -132,9 +132,9 @@ class Stream[T]:
         while True:
             try:
                 return await self._offer(ref)
-            except (ActorStopped, MailboxFull) as error:
+            except (ActorStopped, MailboxFull) as error:  # A retry needs the receiver to run first.
                 if (successor := self._successor_of(ref, error)) is None:
-                    await queue_of(ref).slice.charge_request()  # A retry needs the receiver to run first.
+                    await queue_of(ref).slice.charge_request()  # noqa: ASYNC120 (shielded)
                     raise
             ref = successor
 

@@ -295,8 +295,9 @@ def method(
     Args:
         raises: The exceptions that fail only the request, as for `handles`. Any other exception crashes the actor. By
             default there are none, or those of the overridden method. An entity cannot use this.
-        shield: Whether the method continues when its ask is cancelled. An override keeps the shield of its base, unless
-            it is in a mixin and passes False.
+        shield: True lets the running method finish when its ask is cancelled, and False cancels it at once. For the
+            default, see `Request.shield`; a stream is cancelled at once. An override keeps the `shield=True` of its
+            base, unless it is in a mixin and passes False.
         control: Whether the message uses the mailbox's control queue, which has priority over ordinary messages.
         concurrent: The number of calls that may run at once. The method must be an `async def`.
         exclusive: Whether the method waits until all earlier concurrent calls and streams have ended. Later concurrent

@@ -37,7 +37,7 @@ class MethodHandler:
     """The decorated function, or its override."""
     handler: Callable[[Any, Any], Any]
     raises: ErrorClasses
-    is_shielded: bool
+    shield: bool | None
     """The `shield=` of the nearest method that has one: this method, or one that it overrides."""
 
 
@@ -69,7 +69,7 @@ def method_handlers(cls: type[object]) -> list[MethodHandler]:
                 implementation=fn,
                 handler=_refusing(cls, one, handler) if _is_abstract(cls, one.name, fn) else handler,
                 raises=_raises_of(one, overrides),
-                is_shielded=next((each.shield for each in overrides if each.shield is not None), False),
+                shield=next((each.shield for each in overrides if each.shield is not None), None),
             )
         )
     return handlers

@@ -101,15 +101,21 @@ async def test_shielded_handler_runs_to_completion(system: System) -> None:
     assert cell_of(target).abandoned == 0
 
 
-async def test_cancel_abandoned_false_shields_every_message(system: System) -> None:
-    class Careful(Recorder):
+async def test_cancel_abandoned_false_shields_a_message_without_a_shield_of_its_own(system: System) -> None:
+    class Careful(Actor[Ask]):
         cancel_abandoned = False
 
+        @handles(Ask)
+        async def ask(self, msg: Ask) -> int:
+            await trio.sleep(100)
+            log.append(msg.n)
+            return msg.n
+
     log: list[int] = []
-    target = await system.spawn(Careful, log)
-    await ask_with_timeout(target, AskSlowly(1))
-    await trio.sleep(1)
-    assert log == [1, -1]
+    target = await system.spawn(Careful)
+    await ask_with_timeout(target, Ask(1))
+    await trio.sleep(100)
+    assert log == [1]
 
 
 async def test_kill_cancels_a_shielded_message(system: System) -> None:

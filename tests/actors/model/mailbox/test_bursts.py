@@ -126,7 +126,8 @@ async def test_a_slow_subscriber_stays_at_its_limit_and_still_answers(system: Sy
     async with trio.open_nursery() as nursery:
         nursery.start_soon(publish)
         await trio.sleep(20)
-        assert ref.depth <= 1001 and topic.missed(ref) > 40
+        assert ref.depth <= 1001
+        assert topic.missed(ref) > 40
         with trio.fail_after(5):
             await ref.send(message)
         nursery.cancel_scope.cancel()

@@ -81,6 +81,16 @@ class Model(Actor):
                 await trio.sleep(0.01)
             self.log.append("finally")
 
+    @method
+    async def two_steps(self, seconds: float) -> None:
+        self.log.append("first")
+        await trio.sleep(seconds)
+        self.log.append("second")
+
+    @method(concurrent=2)
+    async def two_concurrent_steps(self, seconds: float) -> None:
+        await self.two_steps(seconds)
+
     @method(shield=True)
     async def shielded(self) -> AsyncIterator[int]:
         for number in range(3):

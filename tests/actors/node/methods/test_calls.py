@@ -197,3 +197,14 @@ async def test_the_told_items_of_a_failed_batch_are_dead_letters_of_the_proxy(au
             await route.ref.ask(Model.double(1))
         assert [each.reason for each in route.system.dead_letters.recent] == ["crashed"] * 99
         assert route.ref.generation == 1
+
+
+@every_route
+@pytest.mark.parametrize("call", [Model.two_steps, Model.two_concurrent_steps])
+async def test_a_half_done_handler_finishes_unless_a_request_behind_it_would_time_out(kind, call, autojump_clock):
+    async with open_route(kind) as route:
+        for seconds in (1, 60):
+            with pytest.raises(trio.TooSlowError):
+                await route.ref.ask(call(seconds), timeout=0.5)
+            await trio.sleep(1)
+        assert await route.ref.ask(Model.read_log(), timeout=2) == ["first", "second", "first"]
