@@ -180,7 +180,7 @@ def _count_items(value: Any, sizes: dict[int, tuple[int, int]], depth: int) -> i
     """Return the items of a container at all levels. `sizes` gets that number and the length of each, by its id."""
     if id(value) not in sizes:
         sizes[id(value)] = 0, 0  # `_write_part` refuses a value that contains itself.
-        items = () if depth > MAX_DEPTH else value.values() if type(value) is dict else value
+        items: Iterable[Any] = () if depth > MAX_DEPTH else value.values() if value.__class__ is dict else value
         inner = sum(_count_items(item, sizes, depth + 1) for item in items if item.__class__ in (list, tuple, dict))
         sizes[id(value)] = len(value) + inner, len(value)
     return sizes[id(value)][0]
