@@ -9,7 +9,7 @@ import trio
 from trio.lowlevel import current_task, in_trio_task, spawn_system_task
 
 from actors._model.core._current import current_reader
-from actors._model.core._sigterm import withhold
+from actors._model.core._sigterm import is_ending_a_block, withhold
 from lifecycle._runtime._block import CALLERS
 from lifecycle._util._fresh_context import fresh_context
 
@@ -33,7 +33,7 @@ def discard(awaitable: object) -> None:
 class TrioTask[T]:
     """A Trio task owned by an asyncio task. It takes over one use of `run`, which `join` releases."""
 
-    __slots__ = ("_done", "_error", "_run", "_scope", "_value", "is_cleaning_up", "task")
+    __slots__ = ("_done", "_error", "_run", "_scope", "_value", "is_cleaning_up", "is_withheld", "task")
     _value: T
 
     def __init__(self, run: GuestRun, awaitable: Awaitable[T]) -> None:
@@ -41,6 +41,7 @@ class TrioTask[T]:
         self.task: asyncio.Task[object] | None = asyncio.current_task()
         """The owner, until the Trio task ends."""
         self.is_cleaning_up: bool = self.task is not None and self.task.cancelling() > 0
+        self.is_withheld: bool = False
         self._scope = trio.CancelScope()
         self._done = Completion(run.loop)
         self._error: BaseException | None = None
@@ -71,7 +72,8 @@ class TrioTask[T]:
         return lambda: not all(each.done() for each in tasks)
 
     def cancel(self) -> None:
-        self._scope.cancel()
+        if not self.is_withheld or is_ending_a_block():
+            self._scope.cancel()
 
     async def join(self, cancelled: BaseException | None = None) -> T:
         """Wait for the task and return its result. After `cancel`, pass the cancellation to raise.

@@ -33,3 +33,14 @@ def is_refusal_by_shutdown(error: BaseException) -> bool:
 def has_only_refusals(error: BaseException) -> bool:
     """Return whether a shutdown can cause every part of an exception, which may be a group."""
     return all(map(is_refusal_by_shutdown, leaves(error)))
+
+
+def ends_outside_call(error: BaseException) -> bool:
+    """Like `has_only_refusals`, for code outside the actors, whose remote calls a shutdown can also cut off.
+
+    A node closes its links before the main function is cancelled. For a job, an unknown outcome stays a failure.
+    """
+    return all(
+        is_refusal_by_shutdown(each) or inspect.getattr_static(each, "is_cut_off_here_", False) is True
+        for each in leaves(error)
+    )

@@ -127,6 +127,10 @@ async def attempt(name, call):
     except Exception as error:
         say(name, repr(error))
 
+async def ask_briefly(ref):
+    {"with trio.fail_after" if loop == "trio" else "async with asyncio.timeout"}(0.3):
+        await aio.ask(ref, Slow.work(0))
+
 async def main():
     async with aio.open_system(shutdown_within=4) as system:
         ref = await aio.call(system.spawn(Slow, mailbox=Mailbox(1)))
@@ -149,6 +153,7 @@ async def main():
             await aio.call(system.stopping.wait())
             start("send", lambda: aio.call(ref.send(Slow.work(0))))
             start("ask", lambda: aio.ask(ref, Slow.work(0)))
+            start("ask with a timeout", lambda: ask_briefly(ref))
             start("stream", lambda: read(ref))
             start("pool send", lambda: aio.call(pool.send(Slow.work(0))))
             start("pool ask", lambda: aio.ask(pool, Slow.work(0)))
@@ -159,6 +164,24 @@ async def main():
     assert (status, set(lines)) == (-signal.SIGTERM, {"hook"}), errors
     assert "streams of /Slow" in errors
     assert not any(text in errors for text in ("Traceback", "NOT HEALTHY")), errors
+
+
+def test_an_item_of_a_pool_whose_call_is_withheld_does_not_delay_the_end(tmp_path):
+    source = """
+async def main():
+    async with open_system(shutdown_within=4) as system:
+        pool = await system.pool(Slow, size=1)
+
+        async def handle(item):
+            terminate()
+            await system.stopping.wait()
+            with suppress(Exception):
+                await pool.ask(Slow.work(0))
+            say("rejected")
+
+        await pool.for_each(handle, [1])
+"""
+    assert outcome(tmp_path, source) == (-signal.SIGTERM, ["hook"], "")
 
 
 @pytest.mark.parametrize("loop", ["trio", "asyncio"])
