@@ -98,7 +98,8 @@ class TaskBackend(BaseTaskBackend):
         * A task with a delay of 20 seconds or more is held only once it is nearly due. Until then, *Run now* in the
           dashboard can start it before the commit.
         * A held job keeps its place among the jobs with its `lock=` key, so later jobs with that key wait for it. After
-          a crash, they wait for the rest of the 20 seconds.
+          a crash, they wait for the rest of the 20 seconds. In a PostgreSQL store, a job that was enqueued before the
+          hold's last renewal may pass it.
         * A call with `unique=` can be merged into an earlier call, which your transaction does not hold. If that call
           starts before your commit, it misses your changes, so the job runs again afterward. A crash also causes one
           extra run.

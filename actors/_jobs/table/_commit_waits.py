@@ -21,7 +21,8 @@ job without a delay of its own does not use it. The extra 0.25 s shows which of 
 
 A transaction can outlast the wait, so its process *renews* the row with `JobControl.renew`. That writes the second
 form, as if the row had been inserted just now, and moves its place into `scheduled_at`. A row of the third form is
-renewed like that when it is about to become due.
+renewed like that when it is about to become due. PostgreSQL looks only `MAX_WAIT` ahead of a job for rows with the
+flag, so there a renewed row can be passed by the jobs from before its last renewal. Those precede its commit too.
 
 These numbers are a stored format. Other releases write and read such rows, and the SQL below is part of stored
 routines, so changing a number would make waiting rows look like ordinary ones.

@@ -107,10 +107,9 @@ def back_in_line(key: str, place: str, rank: str) -> str:
 
 # The search passes the due jobs of the key only while some scheduled job of the app awaits its promotion.
 _HAS_NO_COMMIT_WAIT_AHEAD: Final = f"""(
-                SELECT at {_line("chosen.lock_key", "false")} AND at < greatest(chosen.at, clock) + {MAX_WAIT}
-                AND at >= least(clock, (
+                SELECT at {_line("chosen.lock_key", "false")} AND at < chosen.at + {MAX_WAIT} AND at >= least(clock, (
                     SELECT at FROM tenure_jobs WHERE app = app_ AND state = {SCHEDULED} AND expires_at IS NULL
-                        AND at BETWEEN chosen.at AND clock {TIME_ORDER} LIMIT 1))
+                        AND at BETWEEN chosen.at AND least(clock, chosen.at + {MAX_WAIT}) {TIME_ORDER} LIMIT 1))
                 AND state + 0 = {SCHEDULED} AND {WAITS_FOR_COMMIT} AND {PLACE} < chosen.at
                 {_LINE_ORDER} LIMIT 1) IS NULL"""
 

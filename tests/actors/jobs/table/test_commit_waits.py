@@ -89,7 +89,8 @@ async def test_a_renewed_job_keeps_waiting_and_keeps_its_place(table, delay, end
     for name in "xwvu":
         await table.age(15)
         waiting = await renewed(table, waiting)
-        if delay < 15 or later or name == "w":
+        is_behind = delay < 15 or name != "x"
+        if is_behind and (table.kind != "postgres" or name == "u"):  # There, only jobs after the last renewal wait.
             await table.add(name, lock_key="k")
             later.append(name)
         assert await drain(worker) == []
