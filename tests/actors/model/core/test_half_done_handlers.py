@@ -158,6 +158,14 @@ class Warehouse(Actor):
         finally:
             self.outcomes.append("cancelled")
 
+    @method
+    async def waits_for_channel(self) -> None:
+        self.polls += 1
+        try:
+            await trio.open_memory_channel(0)[1].receive()
+        finally:
+            self.outcomes.append("cancelled")
+
     # -- explicit
 
     @method(shield=False)
@@ -204,7 +212,7 @@ FINISHED = [
 ]  # fmt: skip
 CANCELLED = [
     "changes_later", "calls_one_that_changes_later", "only_reads", "awaits_its_result", "pops_its_result",
-    "restores_in_finally", "waits_for_event", "unshielded", "unshielded_call",
+    "restores_in_finally", "waits_for_event", "waits_for_channel", "unshielded", "unshielded_call",
 ]  # fmt: skip
 
 
