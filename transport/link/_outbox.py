@@ -116,7 +116,8 @@ class Outbox:
     """The two send queues of a link, and the assembly of outgoing bundles."""
 
     __slots__ = (
-        "_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue", "oversized", "peer_limit",
+        "_before_last", "_chunk", "_message", "_offset", "bulk", "control", "credit", "expired", "overdue", "oversized",
+        "peer_limit",
     )  # fmt: skip
 
     def __init__(self, *, control: int, bulk: int, message: int, chunk: int) -> None:
@@ -126,6 +127,8 @@ class Outbox:
         self._chunk = chunk
         self._offset = 0
         """Bytes of the first bulk frame that were already sent."""
+        self._before_last = 0, 0
+        """The control and bulk frames that were complete before the last bundle."""
         self.credit = 0
         """The remaining bulk credit, in bytes."""
         self.overdue: list[Frame] = []
@@ -163,13 +166,21 @@ class Outbox:
     def next(self, now: float, ahead: bytes = b"") -> bytes:
         """Return the next bundle (`ahead`, control frames, one bulk chunk), or empty bytes if there is none."""
         parts: list[bytes | memoryview] = [BEGIN]
+        before = self.control.left, self.bulk.left - (self._offset > 0)
         if ahead:
             parts.append(ahead)
         if self.control.frames:
             self._take_control(parts, now)
         if self.bulk.frames:
             self._take_bulk(parts, now)
-        return b"".join(parts) if len(parts) > 1 else b""
+        if len(parts) == 1:
+            return b""
+        self._before_last = before
+        return b"".join(parts)
+
+    def disown_last_bundle(self) -> None:
+        """Count the frames that end in the last bundle as not written, because the peer cannot have read all of it."""
+        self.control.left, self.bulk.left = self._before_last
 
     def _take_control(self, parts: list[bytes | memoryview], now: float) -> None:
         queue = self.control

@@ -19,6 +19,7 @@ from wsproto.events import (
     BytesMessage,
     CloseConnection,
     Event,
+    Pong,
     RejectConnection,
     RejectData,
     Request,
@@ -72,6 +73,8 @@ class Websocket(WebSocketConnection):
             client_subprotocols=[SUBPROTOCOL] if dials else None,
             receive_buffer_size=RECEIVE_BYTES,
         )
+        self.has_control_frames: bool = False
+        """Whether a pong or a close frame has been queued."""
         self.unsent: list[bytes] = []
         """Data that must be written, in order, before any other message."""
         self._driver = driver
@@ -115,6 +118,7 @@ class Websocket(WebSocketConnection):
         except LocalProtocolError, h11.LocalProtocolError:
             return  # A pong or close frame is not needed unless the WebSocket is open.
         self.unsent.append(data)
+        self.has_control_frames |= isinstance(event, CloseConnection | Pong)
         if len(self.unsent) > MAX_UNSENT_PONGS:
             self._violated(1008, f"too many pings with unread pongs (more than {MAX_UNSENT_PONGS})")
         self._driver.wake()

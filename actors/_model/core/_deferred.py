@@ -60,6 +60,8 @@ class DeferredMessages:
         ask = self._ask_of(item)
         ask.deferred = True
         self.replies.add(ask)
+        if (remote := self._cell.remote_supervisor) is not None:
+            remote.on_set_aside(item)
         return DeferredReply(ask)
 
     def fail_request(self, item: MessageEnvelope, error: BaseException) -> bool:
@@ -163,6 +165,8 @@ class DeferredMessages:
             cell.clear_current()
             if type(item) is BudgetedEnvelope:
                 item.stashed = True
+        if (remote := cell.remote_supervisor) is not None:
+            remote.on_set_aside(item)
         self._stash.append(marked(item, "pinned") if cell.supervisor is not None and cell.serves_key else item)
 
     @property

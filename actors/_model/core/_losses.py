@@ -169,7 +169,7 @@ FAILED_WRITE: Final = Reason("", noun="metadata write", is_unhealthy="always")
 class Losses:
     """The work that one system has lost."""
 
-    __slots__ = ("_flood_ends", "_lines", "_logged", "_system", "_unlogged", "count", "first")
+    __slots__ = ("_flood_ends", "_lines", "_logged", "_system", "_unlogged", "count", "first", "has_guests")
 
     def __init__(self, system: SystemCore) -> None:
         self._system = system
@@ -177,6 +177,8 @@ class Losses:
         """The losses that make a batch incomplete."""
         self.first: str = ""
         """A description of the first of them, with its remedy."""
+        self.has_guests: bool = False
+        """Whether the system runs actors for proxies on other nodes, whose programs must hear of their losses."""
         self._logged: dict[tuple[str, object], None] = {}
         self._lines: Counter[Reason] = Counter()
         self._flood_ends = -inf
@@ -202,7 +204,11 @@ class Losses:
         name = f"a {reason.noun}" if kind is None else kind.__qualname__
         if reason.fails_batch:
             self.count += count
-            self.first = self.first or f"{name}, which {path} lost{detail}. {reason.remedy}"
+            description = f"{name}, which {path} lost{detail}. {reason.remedy}"
+            self.first = self.first or description
+            for each in actor.lineage() if self.has_guests and not isinstance(actor, str) else ():
+                if each.remote_supervisor is not None:
+                    each.remote_supervisor.on_loss(count, description)
         if reason is REFUSED and kind is not None:
             self.log_refusal(path, kind)
         elif reason.level is not None and self._is_first(path, reason, reason):

@@ -29,6 +29,7 @@ from ._message import Exit
 from ._restart_log import RestartLog
 lazy from ._cell import Cell
 lazy from ._cell_state import Shortfall, SupervisorDecision
+lazy from ._remote_parts import RemoteInstance, RemoteSupervisor
 
 
 @attrs.frozen
@@ -75,6 +76,10 @@ class Recovery:
     restart_log: RestartLog = attrs.Factory(RestartLog)
     restart_waiters: int = 0
     """The number of draining siblings that cannot restart before this actor has."""
+    remote_supervisor: RemoteSupervisor | None = None
+    """Set from the start if a proxy has spawned the actor."""
+    remote_instance: RemoteInstance | None = None
+    """For a proxy that is down, the real instance, as long as that waits for the decision."""
     shortfall: Shortfall | None = None
     is_killed_on_request: bool = False
     """Whether it is known that no crash of an ancestor has caused the actor's kill."""

@@ -14,6 +14,7 @@ from lifecycle._util._durations import to_optional_seconds
 from lifecycle._util._validation import is_number
 lazy from actors._mailbox._settings import Mailbox
 lazy from actors._model.core._inbox import Inbox
+lazy from actors._model.core._remote_parts import RemoteSupervisor
 
 from ._policy import RestartKind, Strategy, keep_restarting, one_for_all, one_for_one, rest_for_one
 
@@ -111,6 +112,7 @@ class Child(Generic[M_contra]):
         self.is_pool_member_: bool = False
         self.is_restarted_elsewhere_: bool = False
         """Whether Tenure has made the child temporary only because a proxy or a router decides on its restarts."""
+        self.remote_supervisor_: RemoteSupervisor | None = None
 
     def __repr__(self) -> str:
         return f"<Child {self.name or name_of(self.body, qualified=True)} {self.restart}>"

@@ -6,7 +6,7 @@
 import math
 import sys
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from types import MappingProxyType
 from typing import Final, Literal, cast, final, get_args
@@ -17,6 +17,7 @@ import attrs
 from actors._errors import ChildEnded, InvalidIntensity, InvalidSetting
 from actors._supervision._backoff import Backoff, OutageBackoff
 from lifecycle._util._durations import to_seconds
+from lifecycle._util._exception_tree import members
 from lifecycle._util._validation import is_integer, is_number
 
 Directive = Literal["restart", "stop", "escalate", "resume"]
@@ -59,23 +60,29 @@ class Strategy:
         """Return the directive for the most specific class of `failure` in `on`, or "restart" if none matches.
 
         An exception group whose own class is not in `on` gets the most severe directive among its members. From most to
-        least severe: escalate, stop, restart, resume.
+        least severe: escalate, stop, restart, resume. The failure of an actor in another process matches the classes
+        of the original exception, and after those `RemoteFailure`.
         """
         severity = 0
         rest: list[BaseException] = [failure]
         while rest:
-            exc = rest.pop()
-            is_group = isinstance(exc, BaseExceptionGroup)
-            choice = self._choice(type(exc), BaseExceptionGroup if is_group else BaseException)
-            if choice is None and is_group:
-                rest.extend(cast("BaseExceptionGroup[BaseException]", exc).exceptions)
+            classes, parts = _classes_and_members(rest.pop())
+            choice = self._choice(classes, BaseExceptionGroup if parts else BaseException)
+            if choice is None and parts:
+                rest.extend(parts)
             else:
                 severity = max(severity, BY_SEVERITY.index(choice or "restart"))
         return BY_SEVERITY[severity]
 
-    def _choice(self, cls: type[BaseException], within: type[BaseException]) -> Directive | None:
-        classes = cast("Mapping[type[object], Directive]", self.on)
-        return next((classes[c] for c in cls.__mro__ if c in classes and issubclass(c, within)), None)
+    def _choice(self, classes: Sequence[type[object]], within: type[BaseException]) -> Directive | None:
+        on = cast("Mapping[type[object], Directive]", self.on)
+        return next((on[cls] for cls in classes if cls in on and issubclass(cls, within)), None)
+
+
+def _classes_and_members(error: BaseException) -> tuple[Sequence[type[object]], Sequence[BaseException]]:
+    """Return the classes of an exception, most specific first, and its members if it is a group."""
+    # A `RemoteFailure` has those of the exception that it stands for.
+    return (*getattr(error, "classes_", ()), *type(error).__mro__), getattr(error, "members_", None) or members(error)
 
 
 def one_for_one(
@@ -91,8 +98,8 @@ def one_for_one(
     classes to `"restart"`, `"stop"`, `"escalate"` or `"resume"`, and the most specific class wins. For a service that
     must outlast an outage, use `keep_restarting`.
 
-    `"stop"` removes the child, and `"escalate"` makes the supervisor itself fail. With `"resume"`, a class actor in
-    this process keeps its instance and continues with its next message, and any other actor restarts.
+    `"stop"` removes the child, and `"escalate"` makes the supervisor itself fail. With `"resume"`, a class actor
+    keeps its instance and continues with its next message, and any other actor restarts.
 
     Example::
 

@@ -247,6 +247,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         cell = new_cell(namespace, spec.body, spec.args, spec.name, spec.mailbox, spec.inline, self, transparent)
         namespace.add(cell)
         self._append(cell, spec)
+        if spec.remote_supervisor_ is not None:
+            spec.remote_supervisor_.attach(cell)
         return cell
 
     def _append(self, cell: Cell, spec: AnyChild) -> None:
@@ -470,7 +472,8 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
         match decision:
             case Restart(halt=(), delay=delay):
                 self._schedule(RestartDue({cell: None}, cause, is_group=False), delay)
-                if delay > 0 and (cell.resources is not None or cell.as_supervisor is not None):
+                has_remote_resources = cell.remote_instance is not None and cell.remote_instance.has_resources
+                if delay > 0 and (cell.resources is not None or cell.as_supervisor is not None or has_remote_resources):
                     decide(cell, "clear", cause)  # Its resources and children must not stay active in the backoff.
             case Restart(halt=to_halt, start=start, delay=delay):
                 group = self._cells(start)  # before halting: meanwhile a name may pass to a new child

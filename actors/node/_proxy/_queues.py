@@ -13,7 +13,7 @@ from actors._model.core._execution import Execution, execution_of
 from actors._model.mailbox._method_queues import MethodQueue, MethodQueues
 lazy from actors._model.mailbox._envelopes import MessageEnvelope
 
-lazy from ._proxy import ForwardedMessage, InFlightWindow
+lazy from ._window import ForwardedMessage, InFlightWindow
 
 
 @final

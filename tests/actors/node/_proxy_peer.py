@@ -28,9 +28,18 @@ class Read(Request[list[int]]):
     pass
 
 
-class Log(Actor[Line | Append | Read]):
+@attrs.frozen
+class Crash:
+    pass
+
+
+class Log(Actor[Line | Append | Read | Crash]):
     def __init__(self):
         self.numbers = []
+
+    @handles(Crash)
+    def crash(self, msg: Crash) -> None:
+        raise ValueError
 
     @handles(Line)
     def line(self, msg: Line) -> object:
@@ -59,6 +68,7 @@ async def call(system, address):
     node = Node(NodeSettings("client", seeds=[address], token=TOKEN))
     supervisor = await system.supervise(one_for_one(), Child(NodeActor, node))
     log = await supervisor.start(Child(node.remote(Log, at="server", ahead=4)))
+    log.tell(Crash())
     for number in range(0, 300, 3):
         log.tell(Line(number))
         log.tell(Append(number + 1))

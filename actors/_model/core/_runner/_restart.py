@@ -56,7 +56,7 @@ async def wait_for_supervisor(cell: Cell, exit_: Exit) -> tuple[SupervisorDecisi
         if decision == "resume":
             cell.failures = (cell.failures or [])[decided_failures:]
             return "resume", exit_
-        exit_ = await _discard_instance(cell, exit_)
+        exit_ = await discard_instance(cell, exit_)
         if cell.ending is not None:
             break
         # "restart" may have followed "clear" during the cleanup, and another group restart may have begun since.
@@ -167,7 +167,7 @@ async def _restart_to_drain(cell: Cell, exit_: Exit) -> tuple[SupervisorDecision
     cell.scope = None
 
     if not _is_drain_overruled(cell):
-        exit_ = await _discard_instance(cell, exit_)
+        exit_ = await discard_instance(cell, exit_)
     if cell.ending is not None and _is_drain_overruled(cell):  # That can also happen during the cleanup.
         cell.failures = None
         return "end", EXITS[cell.ending]
@@ -182,7 +182,7 @@ def _is_drain_overruled(cell: Cell) -> bool:
 # -- the cleanup before a restart
 
 
-async def _discard_instance(cell: Cell, exit_: Exit) -> Exit:
+async def discard_instance(cell: Cell, exit_: Exit) -> Exit:
     """Clean up an ended incarnation before a restart. Calls the `restarting` hook at most once."""
     exit_ = await kill_old_children(cell, exit_)
     cell.failures = None
@@ -195,6 +195,8 @@ async def _discard_instance(cell: Cell, exit_: Exit) -> Exit:
 
     if cell.as_supervisor is not None:  # Also without an instance: another restart may have interrupted this.
         await cell.as_supervisor.halt_children_(cause)
+    if cell.remote_instance is not None:
+        await cell.remote_instance.discard(cause)
     if instance is not None and cell.has_instance:
         await call_hook(cell, instance, "restarting", cause)
     await exit_resources(cell, exit_)

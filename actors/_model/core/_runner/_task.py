@@ -69,9 +69,11 @@ async def _decide_what_follows(cell: Cell, exit_: Exit) -> Exit | SupervisorDeci
         return exit_
 
     has_crashed = exit_.failed
-    if has_crashed:
+    if has_crashed and cell.remote_supervisor is None:
         recovery_of(cell).restart_log.crashed(cell, in_handler=failed_in_handler(cell))
-    if cell.stop_requested:
+    if cell.remote_supervisor is not None:
+        decision, exit_ = await cell.remote_supervisor.decide(exit_)
+    elif cell.stop_requested:
         decision, exit_ = await decide_after_stop_request(cell, exit_)
     else:
         decision, exit_ = await wait_for_supervisor(cell, exit_)

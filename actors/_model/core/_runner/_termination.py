@@ -129,6 +129,8 @@ async def _end_instance(cell: Cell, exit_: Exit, is_killed_meanwhile: bool) -> E
     if cell.failures:
         exit_ = exit_with_failures(cell, exit_)
 
+    if cell.remote_instance is not None:
+        await cell.remote_instance.terminate(exit_)
     instance = cell.original_instance
     if instance is not None and "stopping" in instance.hooks_ and cell.has_instance:
         failure = await call_hook(cell, instance, "stopping", exit_)

@@ -1,0 +1,1 @@
+"""The same programs with their actor in this process, in a child process and on another node."""
