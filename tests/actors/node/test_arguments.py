@@ -74,7 +74,7 @@ async def check(system, place, body, args, keywords, expected):
     assert await ref.ask(Show() if body is shows else Shows.show()) == repr(expected)
 
 
-@pytest.mark.parametrize("call", [call for call in CALLS if not call[2].keys() & {"d", "key"}])
+@pytest.mark.parametrize("call", CALLS)
 async def test_arguments_arrive_on_another_node_as_they_do_here(autojump_clock, call):
     async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
         pair.b.allow(call[0])
@@ -89,10 +89,10 @@ async def test_arguments_arrive_in_a_child_process(call):
         await check(system, in_process, *call)
 
 
-@pytest.mark.system
-async def test_a_factory_takes_keywords():
-    async with open_test_system(shutdown_within=60) as system:
-        ref = await system.spawn(in_process(shows)(1, key="k"))
+async def test_a_factory_takes_keywords(autojump_clock):
+    async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
+        pair.b.allow(shows)
+        ref = await pair.here.spawn(pair.a.remote(shows, at="b")(1, key="k"))
         assert await ref.ask(Show()) == "((1,), 'k')"
 
 
