@@ -197,7 +197,7 @@ def test_a_loop_that_is_cut_fails_only_a_batch_although_its_message_has_no_data(
     async def main(system):
         (await system.spawn(Exporter)).tell(Exporter.next_page())
 
-    with pytest.raises(SystemExit, match="lost 1 message.* of a loop that the shutdown has ended"):
+    with pytest.raises(SystemExit, match=r"lost 1 message.* of a loop that the shutdown has ended"):
         actors.run(main, shutdown_within=2)
     assert actors.run(main, service=True, shutdown_within=2) is None
 
