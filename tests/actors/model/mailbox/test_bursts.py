@@ -272,3 +272,13 @@ async def test_a_retry_at_max_keys_lets_another_task_free_a_key(system: System, 
             except MailboxFull:
                 pass
     assert visitors.keys == (1,)
+
+
+async def test_only_the_first_gap_of_a_subscriber_is_logged_as_an_error(system: System, caplog) -> None:
+    topic = topic_of(await system.spawn(Sink, [], name="display", mailbox=Mailbox(2)))
+    topic.subscribe_lagged(await system.spawn(Sink, [], mailbox=Mailbox(2)))
+    for number in range(10):
+        topic.publish(Sink.plain(number))
+    [record] = [record for record in caplog.records if record.levelname in ("WARNING", "ERROR")]
+    assert record.levelname == "ERROR"
+    assert "/display" in record.getMessage()
