@@ -23,11 +23,16 @@ def compare(seed, place, tmp_path):
     assert Execution(program, place, journal).run() == Execution(program, "here", journal).run(), program
 
 
-@pytest.mark.parametrize("seed", range(scaled(12, 100, soak=500)))
+def seeds(count):
+    """Put each seed in a group of its own, because `make test` keeps only one parameter set of a group."""
+    return [pytest.param(seed, marks=pytest.mark.parameter_group(seed)) for seed in range(count)]
+
+
+@pytest.mark.parametrize("seed", seeds(scaled(10, 100, soak=500)))
 def test_an_actor_on_a_node_behaves_like_a_local_one(seed, host, tmp_path):
     compare(seed, host, tmp_path)
 
 
-@pytest.mark.parametrize("seed", range(scaled(2, 25, soak=500)))
+@pytest.mark.parametrize("seed", seeds(scaled(2, 25, soak=500)))
 def test_an_actor_in_a_child_process_behaves_like_a_local_one(seed, tmp_path):
     compare(seed, "process", tmp_path)
