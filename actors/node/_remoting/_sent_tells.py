@@ -25,8 +25,8 @@ lazy from transport.wire import NamesReceived
 
 lazy from ._session import PeerSession
 
-PROBE_BYTES: Final = 1 << 18
-PROBE_DELAY: Final = 0.02
+PROBE_BYTES: Final = 1 << 19
+PROBE_DELAY: Final = 0.05
 """A probe follows a tell after this many further bytes or seconds."""
 
 EAGER_PROBE_DELAY: Final = 0.002
@@ -108,7 +108,7 @@ class SentTells:
             self._has_timer = True
             delay = PROBE_DELAY if session.peer_counts_tells else EAGER_PROBE_DELAY
             session.local.system.timers.call_after(delay, self._on_timer)
-        self.check_at = self._probed_size + PROBE_BYTES
+        self.check_at = min(self._probed_size + PROBE_BYTES, self._confirmed_size + MAX_RETAINED_BYTES)
         return True
 
     def _on_timer(self) -> None:
