@@ -158,6 +158,26 @@ async def test_a_node_that_leaves_waits_for_a_reconnect(autojump_clock, caplog, 
     assert ("//b/recorder lost a message (Note)" in caplog.text) != is_back
 
 
+async def test_a_shutdown_that_begins_during_a_disconnect_keeps_the_session_for_its_backlog(autojump_clock):
+    log = []
+
+    async def reporter(inbox: Inbox[int], ref) -> None:
+        async for number in inbox:
+            await trio.sleep(1)
+            ref.tell(Note(number))
+
+    async def plug_later(cable):
+        await trio.sleep(0.5)
+        cable.plug()
+
+    async with trio.open_nursery() as nursery, open_pair() as pair:
+        (await pair.here.spawn(reporter, await exported(pair, log))).tell(1)
+        pair.cable.cut()
+        await trio.sleep(0.1)
+        nursery.start_soon(plug_later, pair.cable)
+    assert log == [1]
+
+
 @pytest.mark.parametrize("fate", ["stays away", "restarts", "is awaited at the shutdown"])
 async def test_only_unconfirmed_tells_count_as_lost(autojump_clock, caplog, fate):
     async with open_pair(a_patience=60 if fate == "is awaited at the shutdown" else 1) as pair:
