@@ -4,8 +4,6 @@ The proxy sends orders, and the guest sends its status. Both are numbered and re
 reconnect neither loses nor repeats a decision. Neither overtakes the messages or replies that were sent before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Literal, final
 
