@@ -70,7 +70,12 @@ CRASHED: Final = Reason(
     is_unhealthy="after a signal",
 )
 """The message whose handler has raised."""
-INTERRUPTED_BY_CRASH: Final = attrs.evolve(CRASHED, detail=" whose handler a crash cancelled", level=logging.WARNING)
+INTERRUPTED_BY_CRASH: Final = attrs.evolve(
+    CRASHED,
+    detail=" whose handler a crash cancelled",
+    remedy="If that exception is expected, catch it where it is raised.",
+    level=logging.WARNING,
+)
 """The crash is that of a task, a child or another call, so its log line does not mention the message."""
 LEFT_BY_CRASH: Final = Reason(
     " in a crash or restart",
@@ -204,7 +209,7 @@ class Losses:
         name = f"a {reason.noun}" if kind is None else kind.__qualname__
         if reason.fails_batch:
             self.count += count
-            description = f"{name}, which {path} lost{detail}. {reason.remedy}"
+            description = f"{name}: {path} lost a {reason.noun}{detail}. {reason.remedy}"
             self.first = self.first or description
             for each in actor.lineage() if self.has_guests and not isinstance(actor, str) else ():
                 if each.remote_supervisor is not None:

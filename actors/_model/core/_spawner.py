@@ -292,8 +292,8 @@ class Spawner:
 
         - `idle_timeout`: drain an actor to which `PerKey` has sent nothing for this many seconds. By default, none
           expires. An actor is kept while it or a child has a message, a deferred reply or a `start_service` task to
-          finish. Timers and `start_soon` tasks do not keep it, so save its state in `stopping`. With `in_process`,
-          only its messages keep it.
+          finish, and for up to 5 s by a task or retry that a handler has begun. Other timers and `start_soon` tasks do
+          not keep it, so save its state in `stopping`. With `in_process`, only its messages keep it.
         - `max_keys`: the most keys that have an actor at a time.
         - `label`: a function of the key, such as `str`, whose result appears in the actor's name, as in
           `Device:sn-7#12`. Without it, the actors are only numbered, because a key may be a secret. Spaces, `/`, `#`,
@@ -330,7 +330,11 @@ class Spawner:
             label=label,
         )
         await trio.lowlevel.checkpoint()
-        return start_keys(self._children(), settings, name, tuple(needs))
+        try:
+            return start_keys(self._children(), settings, name, tuple(needs))
+        except ActorError as error:
+            await withhold(error)  # noqa: ASYNC120
+            raise
 
     def find[M](
         self, path: str, specimen: type[ActorFor[M]] | Callable[Concatenate[Inbox[M], ...], Awaitable[None]], /

@@ -156,6 +156,23 @@ class Reader(Actor):
         pass
 
 
+class Watched(Actor):
+    @method
+    async def work(self) -> None:
+        self.context.start_soon(self.check)
+        await trio.sleep_forever()
+
+    async def check(self):
+        raise KeyError
+
+
+async def crash_beside_a_handler(system):
+    supervision = await system.supervise(one_for_one())
+    ref = await supervision.start(Child(Watched, name="importer"))
+    ref.tell(Watched.work())
+    await system.wait_idle()
+
+
 async def tell_itself_in_a_drain(system, message=None):
     ref = await system.spawn(Reader, name="importer")
     ref.tell(Reader.read(message or Reader.line("last")))
@@ -168,6 +185,7 @@ async def tell_itself_in_a_drain(system, message=None):
     [
         (crash, "raises="),
         (crash_in_the_shutdown, "raises="),
+        (crash_beside_a_handler, "catch it where it is raised"),
         (crash_with_a_queue, "keep_restarting"),
         (refuse, "Add a handler"),
         (publish, "larger Mailbox"),
@@ -180,7 +198,7 @@ async def tell_itself_in_a_drain(system, message=None):
     ],
 )
 def test_a_lost_message_is_logged_and_fails_only_a_batch(main, remedy, caplog):
-    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .*, which /importer.* lost .*{remedy}"):
+    with pytest.raises(SystemExit, match=f"lost 1 message. The first was .*: /importer.* lost a .*{remedy}"):
         actors.run(main)
     caplog.clear()
     assert actors.run(main, service=True) is None

@@ -16,7 +16,7 @@ PARTS = """
 import asyncio, os, signal, time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from actors import aio, open_system
+from actors import Topic, aio, open_system
 from lifecycle import open_runtime
 
 def terminate():
@@ -136,6 +136,8 @@ async def main():
         ref = await aio.call(system.spawn(Slow, mailbox=Mailbox(1)))
         pool, keys = await aio.call(system.pool(Slow, size=1)), await aio.call(system.per_key(Slow))
         reader = await aio.call(system.spawn(Slow))
+        topic = Topic("work")
+        topic.subscribe(ref)
         async with {"trio.open_nursery()" if loop == "trio" else "asyncio.TaskGroup()"} as tasks:
             def start(name, call):
                 tasks.{"start_soon(attempt, name, call)" if loop == "trio" else "create_task(attempt(name, call))"}
@@ -147,6 +149,7 @@ async def main():
             start("blocked ask", lambda: aio.ask(ref, Slow.work(0)))
             start("open stream", lambda: read(reader))
             start("wait_stopped", lambda: aio.call(ref.wait_stopped()))
+            start("running map", lambda: aio.call(pool.map(Slow.work, [0.1] * 100)))
             start("wait_idle", lambda: aio.call(system.wait_idle()))
             await {loop}.sleep(0.01)
             terminate()
@@ -159,6 +162,9 @@ async def main():
             start("pool ask", lambda: aio.ask(pool, Slow.work(0)))
             start("key", lambda: aio.call(keys.ask("a", Slow.work(0))))
             start("spawn", lambda: aio.call(system.spawn(Slow)))
+            start("per_key", lambda: aio.call(system.per_key(Slow)))
+            start("map", lambda: aio.call(pool.map(Slow.work, [0])))
+            start("topic send", lambda: aio.call(topic.send(Slow.work(0))))
 """
     status, lines, errors = outcome(tmp_path, source, loop)
     assert (status, set(lines)) == (-signal.SIGTERM, {"hook"}), errors
