@@ -20,6 +20,7 @@ from actors import (
     one_for_one,
 )
 from actors.node import in_process
+from actors.testing import run_virtual
 
 from ._programs import interrupt, status_of
 
@@ -203,6 +204,25 @@ def test_a_lost_message_is_logged_and_fails_only_a_batch(main, remedy, caplog):
     caplog.clear()
     assert actors.run(main, service=True) is None
     assert "/importer" in caplog.text
+
+
+def test_a_tell_to_a_pool_whose_members_a_shutdown_is_stopping_makes_it_unhealthy(caplog):
+    async def close_slowly(inbox):
+        await sink(inbox)
+        await trio.sleep(2)
+
+    async def tell_late(pool):
+        await trio.sleep(1)
+        pool.tell("late")
+
+    async def main():
+        async with trio.open_nursery() as nursery, actors.open_system() as system:
+            nursery.start_soon(tell_late, await system.pool(close_slowly, size=2))
+        return system.report
+
+    assert not run_virtual(main).is_healthy()
+    assert "stop sending when system.stopping is set" in caplog.text
+    assert "had returned" not in caplog.text
 
 
 def test_a_loop_that_is_cut_fails_only_a_batch_although_its_message_has_no_data():
