@@ -12,10 +12,21 @@ from actors._store_retry import CallRetry
 from leases import NO_LEASE, InstantStore, LeasesError, Put
 from lifecycle._util._environment import VIRTUAL_PROCESS
 from lifecycle._util._rate_limited_log import RateLimitedLog
+from lifecycle._util._text import counted
 lazy from actors._jobs.registry._definition import JobDefinition
 lazy from leases import Leases
 
-from ._ticks import CHECK_INTERVAL, TickRecord, is_displaced, plan, read_record, record_key, tick_id
+from ._ticks import (
+    CHECK_INTERVAL,
+    MAX_COUNTED,
+    TickRecord,
+    count_skipped,
+    is_displaced,
+    plan,
+    read_record,
+    record_key,
+    tick_id,
+)
 
 LOCK_TTL: Final = 15
 STOP_TIMEOUT: Final = 5.0
@@ -99,7 +110,8 @@ class Scheduler:
         now = self._stores.clock.now()
         if self._is_first or is_displaced(self._cron, seen := await self._read()) or self._plan(seen, now, is_last)[0]:
             async with self._leases.claim(self._key, ttl=LOCK_TTL) as lock:
-                ticks, record = self._plan(await self._read(), now, is_last)
+                earlier = await self._read()
+                ticks, record = self._plan(earlier, now, is_last)
                 if ticks and not await self._is_overloaded(len(ticks)):
                     for tick in ticks:
                         if tick not in self._unrecorded:
@@ -108,8 +120,15 @@ class Scheduler:
                             self._unrecorded.add(tick)
                 write = Put(self._key, msgspec.json.encode(record), lease=NO_LEASE)
                 await self._stores.control.commit([lock.compare()], [write])
+                self._log_downtime(count_skipped(self._cron, earlier, record, now))
         self._since, self._is_first = now, False
         self._unrecorded.clear()
+
+    def _log_downtime(self, skipped: int) -> None:
+        if skipped:
+            text = "Schedule %s has skipped %s%s, because no process was running it or the store was down."
+            bound = "at least " if skipped == MAX_COUNTED else ""
+            self._warnings.warning("downtime", text, self._job.name, bound, counted(skipped, "tick"))
 
     async def _read(self) -> TickRecord | None:
         return await read_record(self._stores.control, self._stores.cluster, self._job.name)

@@ -14,6 +14,7 @@ going to reach, and a clock that was once wrong by a year would stop the schedul
 import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from itertools import islice
 from math import inf
 from typing import Final
 
@@ -36,6 +37,9 @@ MAX_SKEW: Final = 600.0
 """Seconds of ticks that a stopping process enqueues early, because a process whose clock is ahead has skipped them."""
 
 MAX_SPANS: Final = 8
+
+MAX_COUNTED: Final = 1000
+"""The skipped ticks that are counted for the log. A downtime can span millions."""
 
 CHECK_INTERVAL: Final = 30.0
 """Seconds between readings of the wall clock, which can be set at any time, and of the record's expression."""
@@ -163,6 +167,16 @@ def plan(
     if ticks or is_first:  # Otherwise the span could only hide a tick of another expression.
         spans = _merged(cron, [*spans, (since, until)], now)
     return ticks, TickRecord(schedule=_schedule(cron), spans=spans, last_tick=last_tick, applies_since=applies_since)
+
+
+def count_skipped(cron: Cron, old: TickRecord | None, new: TickRecord, now: float) -> int:
+    """Return how many ticks a downtime has cost between two records, up to `MAX_COUNTED`."""
+    if old is None or is_displaced(cron, old):
+        return 0
+    # A span that begins a little later is from a process that has already counted them.
+    recorded = max((end for start, end in old.spans if start <= now + MAX_SKEW), default=now)
+    skipped = _open_ticks(cron, new.spans, max(recorded, new.applies_since or -inf), now)
+    return sum(1 for _ in islice(skipped, MAX_COUNTED))
 
 
 def _applies_since(cron: Cron, record: TickRecord | None, since: float, now: float, is_first: bool) -> float | None:

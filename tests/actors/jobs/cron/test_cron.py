@@ -1,6 +1,8 @@
 """Each tick runs once, across processes, handovers, crashes and clock skew. Simulated time starts at midnight."""
 
+import logging
 import random
+import re
 from datetime import UTC, datetime
 from itertools import pairwise
 
@@ -133,7 +135,7 @@ async def test_each_tick_runs_once_through_rolling_deploys_with_skewed_clocks(si
 
 @pytest.mark.parametrize(("catch_up", "missed"), [(True, [7200]), (False, [])])
 @pytest.mark.parametrize("ending", ["stop", "crash"])
-async def test_after_downtime_only_the_latest_missed_tick_runs(simulation, catch_up, missed, ending):
+async def test_after_downtime_only_the_latest_missed_tick_runs(simulation, catch_up, missed, ending, skipped_ticks):
     schedule = Schedule("*/2 * * * *", catch_up=catch_up)
     hosts = [await start(simulation, name, schedule.app) for name in ("east", "west")]
     await trio.sleep(130)
@@ -144,6 +146,31 @@ async def test_after_downtime_only_the_latest_missed_tick_runs(simulation, catch
         await host.restart()
     await trio.sleep_until(7330)
     assert schedule.ticks == [120, *missed, 7320]
+    assert skipped_ticks == [f"{59 - len(missed)} ticks"]
+
+
+@pytest.fixture
+def skipped_ticks(monkeypatch):
+    """The counts in the warnings. A simulation keeps the records from `caplog`."""
+    found = []
+
+    def note(record):
+        found.extend(re.findall(r"has skipped (.*), because no process", record.getMessage()))
+        return True
+
+    monkeypatch.setattr(logging.getLogger("tenure.app"), "filters", [note])
+    return found
+
+
+async def test_the_count_of_the_ticks_that_a_downtime_skips_is_limited(simulation, skipped_ticks):
+    schedule = Schedule("* * * * * *")
+    host = await start(simulation, "east", schedule.app)
+    await trio.sleep(2)
+    await host.stop()
+    await trio.sleep(86_400)
+    await host.restart()
+    await trio.sleep(2)
+    assert skipped_ticks == ["at least 1000 ticks"]
 
 
 async def test_a_tick_is_caught_up_even_if_none_has_run_before(simulation):
@@ -313,7 +340,7 @@ async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(sim
 
 
 @pytest.mark.parametrize(("outage", "ticks"), [(40, [20, 40, 60, 80]), (200, [20, 220, 240])])
-async def test_a_short_store_outage_delays_ticks_and_a_long_one_is_downtime(simulation, outage, ticks):
+async def test_a_short_store_outage_delays_ticks_and_a_long_one_is_downtime(simulation, outage, ticks, skipped_ticks):
     schedule = Schedule("*/20 * * * * *")
     for name in ("east", "west"):
         await start(simulation, name, schedule.app)
@@ -323,6 +350,7 @@ async def test_a_short_store_outage_delays_ticks_and_a_long_one_is_downtime(simu
     simulation.start_store()
     await trio.sleep(33)
     assert schedule.ticks == ticks
+    assert skipped_ticks == ([] if outage == 40 else ["9 ticks"])
 
 
 async def test_a_clock_that_was_far_ahead_does_not_stop_the_schedule(simulation):
