@@ -51,10 +51,10 @@ def start_metrics(system: System, service: ServiceLifecycle | None) -> HttpPage:
 class _MetricsPage(MetricsHandler):
     components: _Components
 
-    async def render_async_(self) -> tuple[int, str, bytes]:
+    async def render_async_(self, accept: str) -> tuple[int, str, bytes]:
         for app in [*self.components.apps]:
             await app.refresh()
-        return await super().render_async_()
+        return await super().render_async_(accept)
 
 
 class _Components:

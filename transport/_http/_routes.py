@@ -39,7 +39,7 @@ class HttpRoutes:
         if handler is None and action is None:
             return error_response(404)
         if handler is not None and request.method in _READS:
-            return await self._call_handler(handler, request.path)
+            return await self._call_handler(handler, request)
         if action is None or request.method != "POST":
             allowed = [*(_READS if handler is not None else ()), *(("POST",) if action is not None else ())]
             return error_response(405, (("Allow", ", ".join(allowed)),))
@@ -47,14 +47,15 @@ class HttpRoutes:
             return error_response(403)
         if not token.is_in(request):
             return error_response(401, (("WWW-Authenticate", "Bearer"),))
-        return await self._call_handler(action, request.path)
+        return await self._call_handler(action, request)
 
     @staticmethod
-    async def _call_handler(handler: HttpPage, path: str) -> HttpResponse:
+    async def _call_handler(handler: HttpPage, request: HttpRequest) -> HttpResponse:
+        path, accept = request.path, (request.header(b"accept") or b"").decode("latin-1")
         try:
             # A handler with a large response, such as the metrics, can let other tasks run while it renders.
             render = getattr(handler, "render_async_", None)
-            status, content_type, body = handler() if render is None else await render()
+            status, content_type, body = handler() if render is None else await render(accept)
             return HttpResponse(status, content_type, body)
         except Exception as error:
             report_caught(error, f"the HTTP handler for {path}")
