@@ -85,7 +85,7 @@ async def test_each_attempt_is_a_span_in_the_trace_of_the_enqueue(store, kind, s
     assert (send.kind, attempts[0].kind) == (trace.SpanKind.PRODUCER, trace.SpanKind.CONSUMER)
     assert [each.status.is_ok for each in attempts] == [True, False, True]
     assert dict(attempts[1].attributes) == {
-        "messaging.system": "tenure",
+        "messaging.system.name": "tenure",
         "messaging.destination.name": "work",
         "messaging.operation.name": "process",
         "messaging.operation.type": "process",
