@@ -51,6 +51,8 @@ class Presenter:
             return {printable(key): self.present(item, limit) for key, item in cast("dict[str, Any]", value).items()}
         if isinstance(value, list | tuple):
             return [self.present(item, limit) for item in cast("list[Any]", value)]
+        if isinstance(value, Cell):
+            return str(self.path_of(value))
         return REDACTED if self.redacted else printable(str(value), limit)
 
     def path_of(self, cell: Cell) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 import trio
 
 from actors._model.core._inspection import cells_of, dump_actor, restarts_of
+from actors._model.core._waiting import detail_of_wait, holder_of, waits_of
 from actors._model.mailbox._envelopes import NO_ITEM, SystemEnvelope
 from lifecycle._util._struct import Struct
 lazy from actors._model.core._cell import Cell
@@ -24,6 +25,14 @@ MAX_COUNTED: Final = 20_000
 """Maximum queued messages that are counted by class, which blocks the event loop for a few milliseconds."""
 
 
+class WaitRow(Struct, frozen=True):
+    """A wait of an actor. `Presenter` replaces each actor with its path, and redacts the name of a lock or entity."""
+
+    target: object
+    holder: object
+    detail: str
+
+
 class Row(Struct, frozen=True):
     """An actor as `/tree.json` lists it."""
 
@@ -38,6 +47,7 @@ class Row(Struct, frozen=True):
     message: str | None
     age: float | None
     error: str | None
+    waiting_for: tuple[WaitRow, ...]
 
 
 class BudgetUsage(Struct, frozen=True):
@@ -110,6 +120,7 @@ def _row_fields(cell: Cell, state: ActorDump) -> tuple[Any, ...]:
         message,
         age,
         state.error,
+        tuple(WaitRow(wait.target, holder_of(wait), public(detail_of_wait(wait))) for wait in waits_of(cell)),
     )
 
 

@@ -74,6 +74,7 @@ class Attempt:
         self.name: str = name
         self.key: str = key_of(name, lease.lease_id)
         self.token: int = 0
+        self.began: float = trio.current_time()
         self.lost: trio.Event = trio.Event()
         self.reason: ClaimLossReason | None = None
         self.scope: trio.CancelScope = trio.CancelScope()
@@ -93,6 +94,7 @@ class Attempt:
         self._tracker: PositionTracker = PositionTracker(self._prefix, self.key, lease.lease_id, 0)
         self._moved: trio.Event = trio.Event()
         self._position: QueuePosition = NotYetVisible()
+        self._view: PrefixView | None = None
         self._failure: Exception | None = None
         # The nonce repeats in a simulation, whose stored replays rely on this seed, but not in other tests.
         self._random: Random = Random(self._record.nonce) if VIRTUAL_PROCESS.get() is None else new_random()
@@ -197,10 +199,16 @@ class Attempt:
 
     # Waiting
 
+    def known_holder(self) -> Contender | None:
+        """Return the holder according to the watch, without asking the store. None if it shows no other holder."""
+        queue = [] if self._view is None else contenders(self._prefix, self._view.items.values())
+        return queue[0] if queue and queue[0].key != self.key else None
+
     async def follow(self) -> None:
         """Watch the queue and track this contender's position until its key is gone."""
         try:
             async with self._hub.view(self._prefix) as view:
+                self._view = view
                 while True:
                     self._set_position(self._tracker.update(view.items, view.revision))
                     if isinstance(self._position, Evicted):

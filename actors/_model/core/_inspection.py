@@ -16,10 +16,12 @@ import trio
 from actors._model.telemetry._dump import ActorDump, TreeDump
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._tasks._stack import task_stack
+from lifecycle._tasks._waits import without_wait_frames
 from lifecycle._util._callables import name_of
 lazy from lifecycle import TaskGroup
 
 from ._cell import Cell
+from ._waiting import describe_wait, waits_of
 lazy from ._system_core import SystemCore
 
 SAMPLE_BATCH: Final = 100
@@ -90,7 +92,7 @@ def body_name(cell: Cell) -> str:
 
 
 def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> ActorDump:
-    """Return a snapshot of one actor. Capturing the stack dominates the cost."""
+    """Return a snapshot of one actor. Without `stack`, it has no stack and no waits, which dominate the cost."""
     busy = cell.mailbox.waiter is None and cell.task is not None
     crash = None if cell.recovery is None else cell.recovery.crash
     frames: tuple[str, ...] = ()
@@ -117,11 +119,12 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         age=cell.age,
         error=None if crash is None else crash.problem,
         stack=frames,
+        waiting_for=tuple(map(describe_wait, waits_of(cell))) if stack else (),
     )
 
 
 def _without_framework(stack: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(line for line in stack if not any(place in line for place in _FRAMEWORK_FRAMES))
+    return tuple(line for line in without_wait_frames(stack) if not any(place in line for place in _FRAMEWORK_FRAMES))
 
 
 @final

@@ -34,6 +34,8 @@ class ActorDump:
     """A summary of the most recent crash or failed job, if any."""
     stack: tuple[str, ...]
     """The stack, innermost frame last. Empty for an idle actor."""
+    waiting_for: tuple[str, ...] = ()
+    """Up to ten actors or locks that its handler, calls or jobs wait for, such as `/runner (Runner.run, 5 s)`."""
 
 
 @final
@@ -60,6 +62,8 @@ class TreeDump:
             if actor.error is not None:
                 line += f", last error {actor.error}"
             yield line
+            for wait in actor.waiting_for:
+                yield f"{indent}    waiting for {wait}"
             for frame in actor.stack:
                 yield f"{indent}    at {frame}"
         if self.omitted:

@@ -66,6 +66,7 @@ def details(actor: ActorDetails) -> Iterator[str]:
     yield f"{actor.queued:,}{capacity} messages queued, {actor.handled:,} handled"
     if actor.message is not None:
         yield f"processing for {duration(actor.age)}: {printable(actor.message)}"
+    yield from _waits(actor)
     if actor.error is not None:
         yield f"last error: {printable(actor.error)}"
     for name, text in ("while handling", actor.error_handling), ("raised at", actor.error_location):
@@ -76,6 +77,12 @@ def details(actor: ActorDetails) -> Iterator[str]:
     yield from _more_jobs(actor)
     yield from _section("children", actor.children, actor.child_count)
     yield from _section("watched by", actor.watchers, actor.watcher_count)
+
+
+def _waits(actor: ActorRow) -> Iterator[str]:
+    for wait in actor.waiting_for:
+        held = "" if wait.holder is None else f", held by {wait.holder}"
+        yield printable(f"waiting for {wait.target}{held} ({wait.detail})")
 
 
 def _section(name: str, lines: Sequence[str], total: int) -> Iterator[str]:
@@ -119,7 +126,8 @@ def table(rows: Sequence[ActorRow], *, as_tree: bool, with_rates: bool = False) 
         if with_rates:
             numbers.append(Text("-" if row.rate is UNSET else _rate(row.rate)))
         numbers += [Text(str(row.restarts), "yellow" if row.restarts else ""), Text(duration(row.age))]
-        parts = [Text(printable(text), style) for text, style in ((row.message, ""), (row.error, "red")) if text]
+        doing = ", ".join(filter(None, (row.message, *_waits(row))))
+        parts = [Text(printable(text), style) for text, style in ((doing, ""), (row.error, "red")) if text]
         what = Text("; last error: ").join(parts) or Text("-")
         cells.append([Text(name), Text(printable(row.state), "green" if row.message else ""), *numbers, what])
     return _fit(headers, cells, console().width)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
-from typing import Final, final
+from math import inf
+from typing import Any, Final, final
 
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
@@ -15,6 +16,7 @@ from actors._model.core._current import current_cell
 from actors._model.core._timer_queue import TimerEntry
 from actors.entities._errors import TooManyRequests, path_of, rejected_by_store
 from actors.node import DeliveryUnknown, NotDelivered
+from lifecycle._tasks._waits import Wait, shows_wait
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._struct import Struct
@@ -53,6 +55,11 @@ class _Route(Struct):
     timer: _Timer | None = None
 
 
+def _wait_of_request(names: Mapping[str, Any]) -> Wait:
+    call, now = names["call"], names["self"]._context.clock.now()
+    return Wait(path_of(call.entity), type(call.message).__qualname__, now - call.made if call.made > -inf else None)
+
+
 @final
 class Router:
     """The source of this process's requests, and the only place where they wait for an owner."""
@@ -78,6 +85,7 @@ class Router:
 
     # -- callers
 
+    @shows_wait(_wait_of_request)
     @trio.lowlevel.enable_ki_protection
     async def request(self, call: Call, waited: float = 0.0) -> bytes:
         """Route a request that was made `waited` seconds ago, and return the reply. Cancellation abandons it."""

@@ -1,6 +1,7 @@
 """The messages that a proxy has forwarded, and that have not ended yet."""
 
 from collections import OrderedDict
+from collections.abc import Iterator
 from math import inf
 from typing import final
 
@@ -185,6 +186,9 @@ class InFlightWindow:
 
     def __len__(self) -> int:
         return len(self._open)
+
+    def __iter__(self) -> Iterator[ForwardedMessage]:
+        return iter(self._open)
 
     @property
     def is_awaited(self) -> bool:

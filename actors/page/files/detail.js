@@ -137,6 +137,9 @@ export class Detail {
       ]);
       setText(this.since, actor.age >= 0.001 ? ` for ${format.time(actor.age)}` : "");
     }
+    if (actor.waiting_for.length) {
+      add("Waiting for", actor.waiting_for, () => actor.waiting_for.map((wait) => el("p", {}, format.wait(wait))));
+    }
     if (actor.stack.length && !actor.jobs.length) add("Stack", actor.stack, () => [el("ol", { class: "stack" }, ...actor.stack.map(frame))]);
     if (actor.error) {
       const { error, error_handling: handling, error_location: location } = actor;

@@ -52,3 +52,6 @@ export function bytes(value) {
   for (; value >= 999.5 && step < names.length - 1; step++) value /= 1024;
   return `${(value < 10 && step ? tenths : whole).format(value)} ${names[step]}`;
 }
+
+/** Returns the text that follows "waiting for", such as `/runner (Runner.run, 5 s)`. */
+export const wait = ({ target, holder, detail }) => `${target}${holder ? `, held by ${holder}` : ""} (${detail})`;

@@ -25,6 +25,7 @@ def actor(path: str, **facts: object) -> dict[str, Any]:
         "message": None,
         "age": None,
         "error": None,
+        "waiting_for": [],
     }
     assert not facts.keys() - row.keys()
     return {**row, **facts}

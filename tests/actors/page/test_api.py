@@ -55,6 +55,7 @@ async def test_api_returns_the_tree_as_json() -> None:
                     "message": None,
                     "age": None,
                     "error": None,
+                    "waiting_for": [],
                 },
                 {
                     "path": "/bank/till",
@@ -67,6 +68,7 @@ async def test_api_returns_the_tree_as_json() -> None:
                     "handled": 0,
                     "message": "Hold",
                     "error": "Crash: 0",
+                    "waiting_for": [],
                 },
             ],
         }
