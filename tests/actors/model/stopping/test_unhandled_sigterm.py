@@ -296,3 +296,20 @@ def test_the_default_action_returns_after_the_last_system():
         assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
     finally:
         signal.signal(signal.SIGTERM, previous)
+
+
+@pytest.mark.parametrize("loop", ["trio", "asyncio"])
+def test_a_loop_of_tells_does_not_keep_the_actors_from_finishing(tmp_path, loop):
+    source = f"""
+async def main():
+    async with {"aio." if loop == "asyncio" else ""}open_system(shutdown_within=300) as system:
+        slow = await aio.call(system.spawn(Slow, name="slow"))
+        slow.tell(Slow.work(0.5))
+        terminate()
+        while True:
+            slow.tell(Slow.work(0.06))
+            await {loop}.sleep(0.05)
+"""
+    status, lines, errors = outcome(tmp_path, source, loop)
+    assert (status, lines) == (-signal.SIGTERM, ["hook"]), errors
+    assert "messages to /slow dropped after SIGTERM" in errors
