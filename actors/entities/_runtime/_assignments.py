@@ -21,11 +21,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache, lru_cache
+from itertools import pairwise
 from threading import RLock
 from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any, Final, NamedTuple, final
 
 from actors._model.core._methods._decorator import Method
+from actors._model.core._operands import CALL, DERIVED, ITEM, REFLECTED, TARGET_DEPTHS, Expression, operands_in
 from lifecycle._util._callables import layers
 from lifecycle._util._tracebacks import LIBRARIES
 from transport.wire._defaults import contents_of
@@ -39,25 +41,12 @@ _MUTATORS: Final = frozenset(
 )
 """The methods of containers that write, and may leave the value as it was."""
 _LOOKUPS: Final = frozenset({"get", "setdefault"})
-_TARGET_DEPTHS: Final = {"STORE_ATTR": 1, "STORE_SUBSCR": 2, "DELETE_SUBSCR": 2, "STORE_SLICE": 3}
-_ITEM: Final = "[]"
-_CALL: Final = "()"
-
-
-class _Path(NamedTuple):
-    """An expression: a variable, followed by the names of attributes, `_ITEM` and `_CALL`."""
-
-    variable: str = ""
-    steps: tuple[str, ...] = ()
-
-    def then(self, step: str) -> _Path:
-        return _Path(self.variable, (*self.steps, step))
 
 
 class _Write(NamedTuple):
     """An instruction that may write to `target`, by assigning to an attribute or an item, or by calling a method."""
 
-    target: _Path
+    target: Expression
     attribute: str = ""
     is_call: bool = False
 
@@ -100,12 +89,12 @@ class AssignmentWatch:
 
     def is_to_state(self, write: _Write, variables: Mapping[str, Any]) -> bool:
         value = variables.get(write.target.variable)
-        for step in write.target.steps:
-            if step == _ITEM:
+        for step, following in pairwise((*write.target.steps, "")):
+            if step in (ITEM, REFLECTED) or (step in _LOOKUPS and following == CALL):
                 return self._is_part(value)
-            if step == _CALL:
+            if step == CALL:
                 return not write.is_call and self._is_accessor(value)
-            value = getattr(value, step, None)
+            value = value if step == "__dict__" else getattr(value, step, None)
         if value is self._entity:
             return write.attribute == "state"
         return self._is_part(value) and (not write.is_call or isinstance(value, _CONTAINERS))
@@ -203,61 +192,21 @@ def _nested(code: CodeType) -> Iterator[CodeType]:
 
 @lru_cache(maxsize=4096)
 def _writes_in(code: CodeType) -> dict[int, _Write]:
-    """Return the writes by offset. This follows the stack, where an operation's result replaces its first operand."""
+    """Return the writes by offset."""
     writes: dict[int, _Write] = {}
-    stacks_at_jumps: dict[int, list[_Path]] = {}
-    stack: list[_Path] = []
-    for instruction in dis.get_instructions(code):
-        # The padding stands for what an exception handler finds on the stack.
-        stack = [_Path()] * (code.co_stacksize + 1) + stacks_at_jumps.get(instruction.offset, stack)
-        if (write := _write_of(instruction, stack)) is not None and write.target.variable.isidentifier():
+    for instruction, stack in operands_in(code):
+        write = _write_of(instruction, stack)
+        if write is not None and write.target.variable.isidentifier() and DERIVED not in write.target.steps:
             writes[instruction.offset] = write
-        if instruction.opcode in dis.hasjump:
-            stacks_at_jumps[instruction.jump_target] = _resized(stack, instruction, jump=True)
-        stack = _stack_after(instruction, stack)[-code.co_stacksize :]
     return writes
 
 
-def _write_of(instruction: dis.Instruction, stack: list[_Path]) -> _Write | None:
+def _write_of(instruction: dis.Instruction, stack: list[Expression]) -> _Write | None:
     name, argument = instruction.opname, instruction.argval
-    if name in _TARGET_DEPTHS:
-        return _Write(stack[-_TARGET_DEPTHS[name]], argument or "")
+    if name in TARGET_DEPTHS and name != "DELETE_ATTR":
+        return _Write(stack[-TARGET_DEPTHS[name]], argument or "")
     if name == "LOAD_ATTR" and argument in _MUTATORS:
         return _Write(stack[-1], is_call=True)
     if name == "CALL" and argument == 3 and stack[-5].variable == "global setattr":
         return _Write(stack[-3])
     return None
-
-
-def _stack_after(instruction: dis.Instruction, stack: list[_Path]) -> list[_Path]:
-    name, argument, number = instruction.opname, instruction.argval, instruction.arg or 0
-    after = _resized(stack, instruction, jump=False)
-    if "LOAD_FAST" in name or name == "LOAD_DEREF":
-        variables = [argument] if isinstance(argument, str) else argument[name.startswith("STORE") :]
-        after[-len(variables) :] = map(_Path, variables)
-    elif name == "LOAD_GLOBAL":
-        after[len(stack)] = _Path(f"global {argument}")
-    elif name == "LOAD_ATTR" and argument != "__dict__":
-        after[len(stack) - 1] = stack[-1].then(argument)
-    elif name == "COPY":
-        after[-1] = stack[-number]
-    elif name == "SWAP":
-        after[-1], after[-number] = stack[-number], stack[-1]
-    elif name == "BINARY_OP" and instruction.argrepr == _ITEM:
-        after[-1] = after[-1].then(_ITEM)
-    elif name in ("CALL", "CALL_KW"):
-        variable, steps = function = after[-1]
-        if variable in ("global getattr", "global vars") and number:
-            after[-1] = stack[len(after) + 1].then(_ITEM)
-        elif steps and steps[-1] in _LOOKUPS:
-            after[-1] = _Path(variable, (*steps[:-1], _ITEM))
-        else:
-            after[-1] = function.then(_CALL)
-    elif name.startswith(("BINARY_", "BUILD_")):
-        after[-1] = _Path()
-    return after
-
-
-def _resized(stack: list[_Path], instruction: dis.Instruction, *, jump: bool) -> list[_Path]:
-    effect = dis.stack_effect(instruction.opcode, instruction.arg, jump=jump)
-    return stack[: len(stack) + effect] + [_Path()] * effect
