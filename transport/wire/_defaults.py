@@ -88,6 +88,8 @@ def _has_generated_field(value: Any) -> bool:
 def contents_of(value: Any) -> Iterator[Any]:
     """Yield `value` and all that it contains. A default that is an instance was generated during an import."""
     yield value
+    if type(value) in (str, int, float, bool, bytes):  # Most of a large value, and looking for fields is slow.
+        return
     names = [name for name, _, _ in _fields(value.__class__)]
     for part in (*_items(value), *(getattr(value, name, None) for name in names)):
         yield from contents_of(part)

@@ -27,7 +27,16 @@ from types import CodeType, FunctionType, MethodType, ModuleType
 from typing import Any, Final, NamedTuple, final
 
 from actors._model.core._methods._decorator import Method
-from actors._model.core._operands import CALL, DERIVED, ITEM, REFLECTED, TARGET_DEPTHS, Expression, operands_in
+from actors._model.core._operands import (
+    CALL,
+    DERIVED,
+    ITEM,
+    REFLECTED,
+    TARGET_DEPTHS,
+    Expression,
+    operands_in,
+    variables_of,
+)
 from lifecycle._util._callables import layers
 from lifecycle._util._tracebacks import LIBRARIES
 from transport.wire._defaults import contents_of
@@ -41,6 +50,10 @@ _MUTATORS: Final = frozenset(
 )
 """The methods of containers that write, and may leave the value as it was."""
 _LOOKUPS: Final = frozenset({"get", "setdefault"})
+_NEW_CONTAINERS: Final = frozenset(
+    Expression(f"global {name}", (CALL,)) for name in ("Counter", "defaultdict", "deque", "dict", "list", "set")
+)
+_DISPLAYS: Final = frozenset({"BUILD_LIST", "BUILD_MAP", "BUILD_SET"})
 
 
 class _Write(NamedTuple):
@@ -198,7 +211,22 @@ def _writes_in(code: CodeType) -> dict[int, _Write]:
         write = _write_of(instruction, stack)
         if write is not None and write.target.variable.isidentifier() and DERIVED not in write.target.steps:
             writes[instruction.offset] = write
-    return writes
+    scratch = _scratch_variables(code) if writes else set[str]()
+    return {offset: write for offset, write in writes.items() if write.target.variable not in scratch}
+
+
+def _scratch_variables(code: CodeType) -> set[str]:
+    """Return the variables that hold only new containers. Watching a loop that fills one would slow down each read."""
+    new = set[str]()
+    others = {*code.co_freevars, *code.co_cellvars}  # Another function can assign to them.
+    others.update(code.co_varnames[: code.co_argcount + code.co_kwonlyargcount])
+    for (before, _), (instruction, stack) in pairwise(operands_in(code)):
+        is_container = before.opname in _DISPLAYS or (before.opname == "CALL" and stack[-1] in _NEW_CONTAINERS)
+        is_new = is_container and not instruction.is_jump_target  # A jump may bring another value.
+        for index, (variable, is_assigned) in enumerate(variables_of(instruction)):
+            if is_assigned:
+                (new if is_new and index == 0 else others).add(variable)
+    return new - others
 
 
 def _write_of(instruction: dis.Instruction, stack: list[Expression]) -> _Write | None:

@@ -5,6 +5,7 @@ whose leaves are None and the entries of format 1.
 """
 
 from collections.abc import Buffer, Iterable
+from math import inf
 from typing import Any, Final
 
 import msgspec
@@ -30,7 +31,7 @@ MAX_REPEATED: Final = 16_000_000
 """The most items that a payload may gain from copies of the lists, tuples and dicts that it refers to repeatedly."""
 
 _COUNT_FROM: Final = 1_000_000
-"""The `weight` at which the repeated items are counted. Counting them in every payload would slow down small ones."""
+"""The items after which the repeated ones are counted. Counting them in every payload would slow down small ones."""
 
 _MIN_INT: Final = -(1 << 63)
 _MAX_INT: Final = (1 << 64) - 1
@@ -158,22 +159,27 @@ _OWN_VALUES: Final = frozenset({bool, int, float, str, type(None)})
 """The types of the entries that need no decoding."""
 
 
-class _MayBeHuge(Exception):
-    """The `weight` of a container has passed `_COUNT_FROM`."""
+class _Progress:
+    """The whole value that is being encoded, and the items that may be visited before its repeated ones are counted."""
+
+    __slots__ = ("left", "whole")
+
+    def __init__(self, whole: object) -> None:
+        self.whole = whole
+        self.left: float = _COUNT_FROM
+
+    def check_repeated(self) -> None:
+        self.left = inf
+        sizes: dict[int, tuple[int, int]] = {}
+        repeated = _count_items(self.whole, sizes, 0) - sum(own for _, own in sizes.values())
+        if repeated > MAX_REPEATED:
+            problem = f"its repeated lists, tuples and dicts would be copied to {repeated:,} items"
+            raise PayloadRefused(None, f"{problem}, but the limit is {MAX_REPEATED:,}; include each of them once")
 
 
 def write_nested(value: Any, buffers: Buffers) -> NestedEntry:
     """Encode a value, appending large data to `buffers`. Raises `PayloadRefused` with the path of an invalid value."""
-    try:
-        return _write_part(value, buffers, (), 1)
-    except _MayBeHuge:
-        buffers.clear()
-    sizes: dict[int, tuple[int, int]] = {}
-    repeated = _count_items(value, sizes, 0) - sum(own for _, own in sizes.values())
-    if repeated > MAX_REPEATED:
-        problem = f"its repeated lists, tuples and dicts would be copied to {repeated:,} items"
-        raise PayloadRefused(None, f"{problem}, but the limit is {MAX_REPEATED:,}; include each of them once")
-    return _write_part(value, buffers, (), 0)
+    return _write_part(value, buffers, (), _Progress(value))
 
 
 def _count_items(value: Any, sizes: dict[int, tuple[int, int]], depth: int) -> int:
@@ -186,27 +192,23 @@ def _count_items(value: Any, sizes: dict[int, tuple[int, int]], depth: int) -> i
     return sizes[id(value)][0]
 
 
-def _write_part(value: Any, buffers: Buffers, path: _Path, weight: int) -> NestedEntry:
-    """`weight` is the product of the lengths of the containers around `value`, or 0 once the items have been counted.
-
-    A value with more than N innermost items has a weight above N somewhere among its first N.
-    """
+def _write_part(value: Any, buffers: Buffers, path: _Path, progress: _Progress) -> NestedEntry:
     if len(path) > MAX_DEPTH:
         raise PayloadRefused(_format_path(path[:3]), f"it contains itself or is nested over {MAX_DEPTH} levels deep")
     cls = value.__class__  # exact types only: a subclass, such as a named tuple, would not round-trip
     if cls is list or cls is tuple:
         items = list(value)
-        _replace_with_entries(items, enumerate(items), buffers, path, weight * len(items))
+        _replace_with_entries(items, enumerate(items), buffers, path, progress)
         return SequenceEntry(items, cls is tuple)
     if cls is dict:
-        return _write_mapping(value, buffers, path, weight)
+        return _write_mapping(value, buffers, path, progress)
     try:
         return None if value is None else write(value, buffers)
     except UnsupportedValue as error:
         raise PayloadRefused(_format_path(path) if path else None, str(error)) from error
 
 
-def _write_mapping(values: dict[str, object], buffers: Buffers, path: _Path, weight: int) -> DictEntry:
+def _write_mapping(values: dict[str, object], buffers: Buffers, path: _Path, progress: _Progress) -> DictEntry:
     for key in values:
         if type(key) is str and key.isascii():
             continue
@@ -215,16 +217,17 @@ def _write_mapping(values: dict[str, object], buffers: Buffers, path: _Path, wei
         except UnsupportedValue as error:
             raise PayloadRefused(f"{_format_path(path)}[{key!r}]" if path else key, str(error)) from error
     items: dict[str, Any] = dict(values)
-    _replace_with_entries(items, items.items(), buffers, path, weight * len(items))
+    _replace_with_entries(items, items.items(), buffers, path, progress)
     return DictEntry(items)
 
 
 def _replace_with_entries(
-    container: Any, items: Iterable[tuple[Any, object]], buffers: Buffers, path: _Path, weight: int
+    container: Any, items: Iterable[tuple[Any, object]], buffers: Buffers, path: _Path, progress: _Progress
 ) -> None:
     """Encode the `items` of a list or dict in place. Most are their own entries, and a call would double their cost."""
-    if weight > _COUNT_FROM:
-        raise _MayBeHuge
+    progress.left -= len(container)
+    if progress.left < 0:
+        progress.check_repeated()
     is_too_deep = len(path) >= MAX_DEPTH
     for step, item in items:
         if type(item) is str:
@@ -234,7 +237,7 @@ def _replace_with_entries(
         else:
             is_own_entry = type(item) is float or type(item) is bool or item is None
         if is_too_deep or not is_own_entry:
-            container[step] = _write_part(item, buffers, (*path, step), weight)
+            container[step] = _write_part(item, buffers, (*path, step), progress)
 
 
 def read_nested(entry: NestedEntry, buffers: Buffers, depth: int = 0) -> object:

@@ -12,6 +12,7 @@ from actors.app import App
 from actors.entities import Entity, InvalidState
 from actors.metadata_io import open_state_file
 from actors.mq import PayloadRefused, open_channels
+from actors.mq._payload import _entries
 from transport.wire import Messages, MessageUnfit
 
 
@@ -81,11 +82,15 @@ async def test_a_channel_refuses_it(kind):
             await producer.put(PAYLOADS[kind]())
 
 
-async def test_a_channel_takes_moderate_sharing():
-    payload = [b"x" * 20_000, *[[]] * 1100, [0] * 1000]
+@pytest.mark.parametrize(("count_from", "counts"), [(2000, 1), (3000, 0)])
+async def test_a_channel_takes_moderate_sharing_and_counts_it_only_among_many_items(monkeypatch, count_from, counts):
+    payload, depths, count = [b"x" * 20_000, *[[]] * 1100, [0] * 1000], [], _entries._count_items
+    monkeypatch.setattr(_entries, "_COUNT_FROM", count_from)
+    monkeypatch.setattr(_entries, "_count_items", lambda *given: depths.append(given[-1]) or count(*given))
     async with open_channels("embedded:") as client, client.producer("c") as producer, client.consumer("c") as consumer:
         await producer.put(payload)
         assert (await consumer.get()).payload == payload
+    assert depths.count(0) == counts
 
 
 @pytest.mark.parametrize("kind", MESSAGES)

@@ -129,6 +129,10 @@ WRITES = [
     "self.options['mail'] = False",
     "self.get_options()['mail'] = False",
     "inner = self.state.inner; inner.mail = False",
+    "options = {}; options = self.state.options; options['mail'] = False",
+    "options = {} if msg.flag else self.state.options; options['mail'] = False",
+    "options = self.state.options or dict(); options['mail'] = False",
+    "options, other = self.state.options, {}; options['mail'] = False",
     "old, self.state.mail = self.state.mail, False",
     "for each in self.state.items: each.mail = False",
     "[decline(each) for each in self.state.items]",
@@ -252,6 +256,12 @@ async def test_a_stored_choice_is_not_written_again(autojump_clock, serve, fault
             for _ in range(2):
                 await entities.ref(cls, "ada").ask(Act())
     assert sum(len(batch.states) for (*_, batch), _ in faults.calls["commit"]) == 1
+
+
+@pytest.mark.parametrize("new", ["{}", "[0]", "dict(self.state.options)"])
+async def test_a_read_that_fills_its_own_container_is_not_slowed_by_monitoring(autojump_clock, serve, new):
+    cls = entity(settings(as_dataclass, False), with_body(f"own = {new}; own[0] = 1; return self.effects_.watch"))
+    assert await ask(serve, cls, Act()) == ("None", 0)
 
 
 async def test_without_monitoring_a_handler_that_may_assign_stores_its_state(autojump_clock, serve, monkeypatch):
