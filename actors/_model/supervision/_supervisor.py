@@ -509,8 +509,13 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
 
     @handles(RestartWanted)
     async def on_restart_wanted(self, msg: RestartWanted) -> None:
-        """Restart one child immediately, regardless of the strategy. This does not count toward the restart limit."""
-        if msg.cell not in self._manual_restarts:  # In a task, so that a slow child delays no other child's restart.
+        """Restart one child immediately, regardless of the strategy. This does not count toward the restart limit.
+
+        For a child that waits to restart, this ends the backoff, also of the siblings that restart with it.
+        """
+        if self.is_in_backoff_(msg.cell):
+            self._begin_restart(self._scheduled[msg.cell])
+        elif msg.cell not in self._manual_restarts:  # In a task, so that a slow child delays no other child's restart.
             self._manual_restarts[msg.cell] = self.context.start_soon(self._restart_manually, msg.cell)
         await self._start_pending()
 
@@ -532,6 +537,10 @@ class Supervisor(Actor[ChildDown | RestartDue | RestartWanted]):
     def can_restart(self, cell: Cell) -> bool:
         """Return whether a manual restart is possible: the child is running and is not *temporary*."""
         return self.restart_of(cell) not in (None, "temporary") and cell.state == "running" and cell.ending is None
+
+    def is_in_backoff_(self, cell: Cell) -> bool:
+        """Return whether the child is down and has a time at which it restarts."""
+        return cell in self._scheduled
 
     def _schedule(self, due: RestartDue, delay: float) -> None:
         restart_at = trio.current_time() + delay

@@ -8,7 +8,7 @@ import { isWellFormed, token } from "./token.js";
 
 const TEXTS = {
   stop: ["Stop", "The actor stops after its current message and is not restarted. Queued messages are discarded."],
-  restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved."],
+  restart: ["Restart", "The actor restarts after its current message. Its mailbox is preserved. If it is waiting to restart, it restarts now."],
   retry: ["Retry", "A retried job returns to its queue with the same id and arguments, and gets all its attempts again."],
   run: ["Run", "Each job becomes due at once, instead of waiting for its time. It keeps its id and its count of attempts."],
   schedule: ["Run", "One run is enqueued: that of the latest tick if it was missed, and otherwise an extra one."],

@@ -172,7 +172,7 @@ export class Detail {
   }
 
   #renderActions(actor, adminEnabled) {
-    const isFixed = !actor.restart || actor.restart === "temporary";
+    const isFixed = actor.state !== "restarting" && (!actor.restart || actor.restart === "temporary");
     this.orders.hidden = !adminEnabled || actor.path.includes(":[redacted]");
     this.restart.disabled = isFixed;
     this.restart.title = isFixed ? "Temporary and unsupervised actors cannot be restarted" : "";
