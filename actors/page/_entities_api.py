@@ -9,11 +9,12 @@ If a listed key is escaped or truncated, its row has the key's bytes in `hex`, w
 """
 
 import json
-from collections.abc import Awaitable, Callable
+import re
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, final
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
 
 import trio
 
@@ -101,26 +102,26 @@ class EntitiesApi:
         return presenter.present({"format": FORMAT, **page})
 
     async def _entity(self, request: HttpRequest, presenter: Presenter) -> object:
-        """`GET /entities/entity.json?type=Order&key=17`. Without `type`, it looks for the key in each type."""
+        """`GET /entities/entity.json?type=Order&key=17`. See `_candidates` for a request without `type`."""
         if presenter.redacted:  # Any other response would confirm a guessed key.
             raise Refused(403, "Sign in to see an entity.")
         query = dict(parse_qsl(request.query))
         name, found = EntityName(query.get("type", ""), query.get("key", ""), query.get("hex")), list[object]()
         is_whole = "whole" in query
         for url, types in (stores := self._stores()).items():
-            for kind in [name.type] if name.type else types:
-                if details := await self._in_thread(presenter, partial(_show, url, _selection(kind, name), is_whole)):
+            for each in dict.fromkeys(_candidates(name, types)):
+                if details := await self._in_thread(presenter, partial(_show, url, _selection(each), is_whole)):
                     monitor, ids = self._jobs.monitor, [id for _, id in details["jobs"]]
                     jobs = await monitor.browser().summaries(ids) if monitor is not None and ids else ()
                     rows = [job_row(job, redacted=False) | {"arguments": None} for job in jobs]
-                    found.append(details | entity_row(kind, details["key"], redacted=False) | {"jobs": rows})
+                    found.append(details | entity_row(each.type, details["key"], redacted=False) | {"jobs": rows})
         page = {"format": FORMAT, "entities": found, "is_readable": bool(stores)}
         return presenter.present(page, WHOLE_TEXT if is_whole else MAX_TEXT)
 
     async def _redrive(self, request: HttpRequest, presenter: Presenter) -> object:
         """`POST /entities/redrive` with an `EntityName`"""
         name = decode_body(request.body, EntityName, '{"type": "Order", "key": "17"}')
-        selection, count = _selection(name.type, name), 0
+        selection, count = _selection(name), 0
         _log.warning("%s: redrive of %r %r requested through the dashboard", self._system.name, name.type, name.key)
         for url in self._stores():
             count += sum((await self._in_thread(presenter, partial(redrive, url, selection))).values())
@@ -129,9 +130,24 @@ class EntitiesApi:
         return {"count": count}
 
 
-def _selection(kind: str, name: EntityName) -> Selection:
+def _candidates(name: EntityName, types: list[str]) -> Iterator[EntityName]:
+    """Yield the entities that a search can mean: by a key, by `Type:key`, or by an actor's name or path in the tree."""
+    if name.type:
+        yield name
+        return
+    actor = re.fullmatch(r"(?:/.*/)?([^/:]+):([^/#]+)(?:#[0-9]+)?", name.key)
+    for kind in types:
+        yield EntityName(kind, name.key, name.hex)
+        if key := name.key.removeprefix(f"{kind}:"):
+            yield EntityName(kind, key, name.hex)
+        if actor and unquote(actor[1]) == kind:
+            yield EntityName(kind, unquote(actor[2]))
+
+
+def _selection(name: EntityName) -> Selection:
     try:
-        return Selection.of(kind, bytes.fromhex(name.hex).decode(errors="surrogatepass") if name.hex else name.key)
+        key = bytes.fromhex(name.hex).decode(errors="surrogatepass") if name.hex else name.key
+        return Selection.of(name.type, key)
     except (AdminError, ValueError) as error:
         raise Refused(400, f"Invalid entity: {error}") from None
 
@@ -148,9 +164,10 @@ def _show(url: str, entity: Selection, is_whole: bool) -> dict[str, Any] | None:
         for each in messages:
             each["message"] = json.dumps(each["message"], ensure_ascii=False)
         lines = json.dumps(details["state"], indent=2, ensure_ascii=False).split("\n")
+        texts = [*lines, *(str(each.get(field)) for each in messages for field in ("message", "error"))]
         is_long = (
             len(lines) > MAX_STATE_LINES
-            or any(len(text) > MAX_TEXT for text in (*lines, *(each["message"] for each in messages)))
+            or any(len(text) > MAX_TEXT for text in texts)
             or any(details["counts"][name] > MAX_PER_SECTION for name in (*_SECTIONS, "jobs"))
         )
         if len(lines) > MAX_STATE_LINES and not is_whole:

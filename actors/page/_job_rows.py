@@ -86,7 +86,8 @@ def job_page(job: JobView, stack: tuple[str, ...], *, redacted: bool) -> dict[st
     call = None if redacted else job.call()
     arguments = [REDACTED] * job.has_arguments if call is None else call.texts(repr)
     result = (REDACTED if redacted else repr(job.result())) if job.has_result else None
-    texts = [*arguments, result or "", *(line for each in job.attempts for line in each.traceback.splitlines())]
+    lines = (line for each in job.attempts for line in (each.problem, *each.traceback.splitlines()))
+    texts = [*arguments, result or "", *stack, *lines]
     return {
         **_row(job, call),
         "arguments": arguments,

@@ -4,6 +4,7 @@ import { token } from "./token.js";
 
 const INTERVAL_MS = 1000;
 const MIN_INTERVAL_MS = 50; // however often the view request changes
+const LATE_AFTER_MS = 3000; // such as when a task blocks the server's event loop
 const UPDATE_TIMEOUT_MS = 8000;
 const HIDDEN_TIMEOUT_MS = 60000; // a hidden tab disconnects after this long
 const MAX_RETRY_DELAY_MS = 10000;
@@ -22,7 +23,7 @@ export class Connection {
   #retryDelay = 500;
   #timers = {};
 
-  /** `hooks`: `state(name, details)` for connecting, live, lost and full, and `message(data, redacted)`. */
+  /** `hooks`: `state(name, details)` for connecting, live, late, lost and full, and `message(data, redacted)`. */
   constructor(hooks) {
     this.#hooks = hooks;
     document.addEventListener("visibilitychange", () => this.#onVisibilityChange());
@@ -55,7 +56,9 @@ export class Connection {
     let [seen, misses, wasRedacted] = [0, 0, false];
     while (true) {
       this.#isChanged = false;
+      const late = setTimeout(() => this.#hooks.state("late"), LATE_AFTER_MS);
       const { update, redacted, ...failure } = await fetchUpdate(seen, this.request, signal);
+      clearTimeout(late);
       if (!update) return failure;
       if (update.seq === undefined) {
         if (redacted !== wasRedacted || ++misses >= MAX_MISSES) seen = 0;

@@ -10,15 +10,14 @@ import { buttons, entityLink, relative } from "./job-views.js";
 const SECTIONS = [["reminders", "Reminders"], ["pending", "Pending messages"], ["dead_letters", "Dead letters"]];
 
 export class Entities {
-  #resource = new Resource((result) => this.#showResponse(result));
+  #resource = new Resource(() => this.#update());
   #route = "";
-  #response = {};
   #access = null;
   #rendered = "";
 
   constructor() {
     const onkeydown = ({ key, target }) => key === "Enter" && (location.hash = `#entities${query({ key: target.value.toWellFormed() })}`);
-    const label = "Find an entity by its key";
+    const label = "Find an entity by key or Type:key";
     byId("entities").append(
       el("div", { class: "tools" },
         el("input", { id: "entity-search", type: "search", placeholder: label, "aria-label": label, maxlength: 1024, autocomplete: "off", spellcheck: "false", onkeydown }),
@@ -34,7 +33,8 @@ export class Entities {
     const { type, key, hex, whole } = Object.fromEntries(new URLSearchParams(search));
     const route = query({ type, key, hex, whole });
     if (route === this.#route) return;
-    [this.#route, this.#response] = [route, {}];
+    this.#route = route;
+    byId("entity-search").value = key ? [type, key].filter(Boolean).join(":") : "";
     document.body.toggleAttribute("data-entity", route !== "");
     this.#update();
   }
@@ -46,18 +46,13 @@ export class Entities {
     this.#update();
   }
 
-  #showResponse(result) {
-    // After an error, the last data stays.
-    this.#response = result.data ? result : { ...this.#response, problem: result.problem };
-    this.#update();
-  }
-
   #update() {
-    const { data, problem, redacted } = this.#response;
     const { isAuthorized, canAct } = this.#access ?? {};
     if (this.#access) this.#resource.follow(this.#route ? `entities/entity.json${this.#route}` : "entities/failing.json", this.#access);
+    const { data, problem, redacted } = this.#resource.response;
+    byId("entity-view").classList.toggle("stale", problem != null);
     setText(byId("entity-problem"), problem ?? "");
-    setText(byId("entity-age"), ageOf(this.#response));
+    setText(byId("entity-age"), ageOf(this.#resource.response));
     const button = (entity) => el("button", {
       type: "button", "data-action": "redrive", disabled: !canAct || redacted,
       title: canAct ? null : "Actions need an admin token or a login. Or use tenure entities redrive.",

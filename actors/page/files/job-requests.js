@@ -24,12 +24,15 @@ export function link(route, attributes, ...children) {
 }
 
 /**
- * Keeps one resource current. `show({data, at, problem, isMissing, redacted})` gets each response.
+ * Keeps one resource current. `response` is `{data, at, problem, isMissing, redacted}`, and `show()` follows its arrival.
+ *
+ * After an error, the last data stays, unless it was read from another URL or with other access.
  *
  * A search is shown in parts until it has filled a page. It can read every job, so only `searchAgain` repeats it.
  * Meanwhile, the jobs that it has found are kept current.
  */
 export class Resource {
+  response = {};
   #url = null;
   #key = "";
   #turn = 0; // a response to an earlier one is dropped
@@ -46,8 +49,9 @@ export class Resource {
     const key = JSON.stringify([url, access, token.value]);
     const isNew = key !== this.#key;
     [this.#url, this.#key] = [url, key];
-    if (isNew) this.searchAgain();
-    else this.#load();
+    if (!isNew) return this.#load();
+    this.response = {};
+    this.searchAgain();
   }
 
   searchAgain() {
@@ -69,9 +73,15 @@ export class Resource {
     if (this.#staleAt) this.#staleAt = Date.now() + Math.max(MIN_REFRESH_MS, Math.min(MAX_REFRESH_MS, (result.cost ?? 0) / REFRESH_SHARE));
     if (turn === this.#turn) {
       if (result.data?.searched != null) this.#found = result.data;
-      this.show(result);
+      this.#accept(result);
     }
     this.#load(); // the view may have changed meanwhile
+  }
+
+  #accept(result) {
+    const isFinal = result.data || result.isMissing || result.isDenied;
+    this.response = isFinal ? result : { ...this.response, problem: result.problem };
+    this.show();
   }
 
   async #read(url, turn) {
@@ -79,7 +89,7 @@ export class Resource {
     if (result.data?.searched == null) return result;
     while (result.data?.after && result.data.jobs.length < PAGE_SIZE && turn === this.#turn) {
       const { jobs, searched, after } = result.data;
-      this.show({ data: { jobs, searched, isPartial: true } });
+      this.#accept({ data: { jobs, searched, isPartial: true } });
       const [path, search] = url.split("?");
       result = await get(path + query({ ...Object.fromEntries(new URLSearchParams(search)), after, limit: PAGE_SIZE - jobs.length }));
       if (result.data) Object.assign(result.data, { jobs: [...jobs, ...result.data.jobs], searched: searched + result.data.searched });
@@ -96,7 +106,7 @@ async function withCurrentStates(found) {
   return result.data ? { ...result, data: { ...found, jobs: result.data.jobs.map((job) => ({ ...job, ...calls.get(job.id) })) } } : result;
 }
 
-/** Returns `{data, redacted, at, cost}` or `{problem, isMissing}`. `at` is in seconds, and `cost` the server's milliseconds. */
+/** Returns `{data, redacted, at, cost}` or `{problem, isMissing, isDenied}`. `at` is in seconds, and `cost` in milliseconds. */
 export async function get(url) {
   try {
     const answer = await fetch(url, { headers: token.headers(), redirect: "manual", signal: AbortSignal.timeout(TIMEOUT_MS) });
@@ -104,7 +114,8 @@ export async function get(url) {
     const cost = Number(/store;dur=(\d+)/.exec(answer.headers.get("Server-Timing"))?.[1] ?? 0);
     if (answer.ok) return { data: JSON.parse(text), redacted: answer.headers.has("Tenure-Redacted"), at: Date.now() / 1000, cost };
     const isOwn = answer.headers.get("Content-Type")?.startsWith("text/plain");
-    return { problem: isOwn ? text.trim() : `The server returned HTTP ${answer.status}.`, isMissing: answer.status === 404 };
+    const problem = isOwn ? text.trim() : `The server returned HTTP ${answer.status}.`;
+    return { problem, isMissing: answer.status === 404, isDenied: [401, 403].includes(answer.status) };
   } catch {
     return { problem: "The server is unreachable." };
   }

@@ -23,13 +23,12 @@ export class Jobs {
     title, value: (sample) => sample[number + 1], show, minScale, maxGap: 90, note: "Over all processes, since this page was loaded",
   }));
   #table = new Panels(byId("queues"), (cell, title, row) => this.#fillCell(cell, title, row));
-  #resource = new Resource((result) => this.#showResponse(result));
+  #resource = new Resource(() => this.#showResponse());
   #query = null;
   #route = {};
   #guess = null; // the last search, if it was taken for an id
   #queues = []; // the rows of the table, by column title
   #summary = { workers: [], schedules: [], has_table: true };
-  #response = {};
   #access = {};
   #plottedAt = 0;
   #rendered = {};
@@ -48,7 +47,6 @@ export class Jobs {
     if ((route.job || route.match) && !route.id) route.state ??= "all";
     if (!route.id) byId("job-search").value = route.match ?? "";
     this.#route = route;
-    this.#response = {};
     document.body.dataset.jobs = route.id ? "job" : route.state ? "list" : "overview";
     byId("jobs").scrollTop = 0;
     this.#update();
@@ -117,25 +115,24 @@ export class Jobs {
     return this.#summary.has_table ? `jobs/list.json?state=running&limit=${MAX_RUNNING}` : null;
   }
 
-  #showResponse(result) {
+  #showResponse() {
     // What looked like a job's id can be an argument, such as the id of a document.
-    if (result.isMissing && this.#guess && this.#guess.id === this.#route.id) {
+    if (this.#resource.response.isMissing && this.#guess && this.#guess.id === this.#route.id) {
       location.replace(`#jobs${query({ state: this.#summary.has_table ? "all" : "failed", match: this.#guess.text })}`);
       return;
     }
-    // After an error, the last data stays.
-    this.#response = result.data || result.isMissing ? result : { ...this.#response, problem: result.problem };
     this.#update();
   }
 
   #update() {
     const { id, state, whole } = this.#route;
-    const { data, problem } = this.#response;
     const hooks = { canAct: this.#access.canAct, act: (action, job) => this.#act(action, { job: job.job, id: job.id, state: job.state }) };
     if (this.#summary.sample !== undefined) this.#resource.follow(this.#url(), this.#access);
+    const { data, problem } = this.#resource.response;
+    for (const id of ["workers", "job-list", "job-page"]) byId(id).classList.toggle("stale", problem != null);
     this.#showFilters();
     setText(byId("job-problem"), problem ?? "");
-    setText(byId("job-age"), [format.age("Counted", this.#summary.age), ageOf(this.#response)].filter(Boolean).join(" · "));
+    setText(byId("job-age"), [format.age("Counted", this.#summary.age), ageOf(this.#resource.response)].filter(Boolean).join(" · "));
     if (id) this.#render("job-page", data, () => (data ? views.page(data, hooks, whole) : []));
     else if (state) this.#showList(data, hooks);
     else this.#showWorkers(data);
@@ -185,7 +182,7 @@ export class Jobs {
     ]);
     this.#render("job-list", data?.jobs, () => (data?.jobs ?? []).map((each) => views.row(each, hooks)));
     const what = `${state === "all" ? "" : `${state} `}jobs${job ? ` of ${job}` : ""}${match ? ` match “${match}”` : ""}`;
-    const isSearching = match && (data ? data.isPartial : !this.#response.problem);
+    const isSearching = match && (data ? data.isPartial : !this.#resource.response.problem);
     const progress = data ? `Searched ${format.counted(data.searched, "job")}…` : "Searching…";
     const hint = match && ["all", "succeeded"].includes(state) ? " A succeeded job expires, and keeps its arguments only with keep_result." : "";
     setText(byId("no-jobs"), isSearching ? progress : data?.jobs.length === 0 ? `No ${after ? "older " : ""}${what}.${hint}` : "");

@@ -44,10 +44,12 @@ const jobs = new Jobs();
 const entities = new Entities();
 let tab = "actors";
 let head = {};
+let updatedAt = null; // in seconds
 
 // -- server updates
 
 function show(message, redacted) {
+  updatedAt = Date.now() / 1000;
   if (message.head) showHead((head = message.head));
   showAccess(redacted);
   if (message.begins) plots.forEach((plot) => plot.clear());
@@ -64,6 +66,7 @@ function show(message, redacted) {
 
 function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
   setText(byId("system"), system);
+  byId("system").title = system;
   document.title = `${system} · Tenure`;
   const some = (value, ...names) => value > 0 && format.counted(value, ...names);
   const facts = [
@@ -79,6 +82,8 @@ function showHead({ system, node, uptime, left, crashes, dead, tabs, home }) {
 }
 
 function showAccess(redacted) {
+  const hasLostAccess = redacted && byId("redacted").hidden;
+  if (hasLostAccess) detail.open(detail.path); // it would keep a section in which text is selected
   byId("redacted").hidden = !redacted;
   byId("with-token").hidden = !head.orders;
   byId("without-token").hidden = head.orders;
@@ -110,7 +115,11 @@ function showTabs(tabs) {
 
 function showConnection(state, { until, reason } = {}) {
   document.body.dataset.link = state;
-  setText(byId("link"), { connecting: "Connecting", live: "Live", lost: "Not connected", full: "Too many viewers" }[state]);
+  setText(byId("link"), { connecting: "Connecting", live: "Live", late: "Waiting for the server", lost: "Not connected", full: "Too many viewers" }[state]);
+  if (state !== "live" && updatedAt != null) {
+    setText(byId("facts"), `last update ${format.date(updatedAt)}`);
+    document.body.removeAttribute("data-stopping");
+  }
   byId("lost").hidden = until == null;
   clearInterval(showConnection.timer);
   if (until == null) return;
@@ -248,6 +257,7 @@ addEventListener("hashchange", opened);
 addEventListener("popstate", opened);
 
 applyTheme(localStorage.getItem("theme") ?? "auto");
+byId("filter").value = table.request.filter;
 Object.assign(link.request, table.request);
 opened();
 link.open();

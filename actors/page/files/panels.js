@@ -11,7 +11,6 @@ function write(cell, { kind, title }, value, target) {
   cell.dataset.title = title; // for narrow screens, which show no column headings
   if (target === true) return;
   setText(target || cell, value == null ? "–" : (FORMATTERS[kind] ?? String)(value));
-  if (kind === "text" || kind === "error") cell.title = value ?? "";
   if (kind === "state") cell.dataset.state = value;
 }
 
@@ -36,7 +35,7 @@ class PanelTable {
   show({ note, rows, age, problem }) {
     setText(this.note, note);
     setText(this.age, [problem != null && `Cannot read the store (${problem})`, format.age("Read", age)].filter(Boolean).join(" · "));
-    this.root.classList.toggle("stale", problem != null);
+    this.table.classList.toggle("stale", problem != null);
     this.table.hidden = !rows.length;
     this.empty.hidden = rows.length > 0 || !this.columns.length;
     while (this.body.rows.length > rows.length) this.body.lastChild.remove();

@@ -5,6 +5,7 @@ import * as format from "./format.js";
 
 const OVERSCAN = 30; // extra rows rendered above and below the viewport
 const PREFETCH_MARGIN = 12; // request a new range when this few extra rows remain
+const ORDER_KEY = `table ${location.pathname}`; // the tab keeps the sort order and the filter across reloads
 
 const COLUMNS = [
   { name: "path", title: "Actor", hint: "In tree order" },
@@ -22,6 +23,7 @@ export class Table {
   constructor(root, hooks) {
     this.hooks = hooks;
     this.request = { first: 0, count: 60, sort: "path", filter: "", folded: [], unfolded: [] };
+    Object.assign(this.request, JSON.parse(sessionStorage.getItem(ORDER_KEY)));
     this.lines = [];
     this.first = 0;
     this.total = 0;
@@ -142,6 +144,7 @@ export class Table {
 
   #updateRequest(changes) {
     Object.assign(this.request, changes);
+    sessionStorage.setItem(ORDER_KEY, JSON.stringify(this.request, ["sort", "filter"]));
     this.hooks.updateRequest(this.request);
   }
 
