@@ -233,3 +233,7 @@ class JobQueues(ABC):
     @abstractmethod
     async def unfinished(self, job: JobDefinition) -> tuple[int, float | None]:
         """Return the number of a schedule's unfinished runs, and the most seconds for which one has been due."""
+
+    async def is_paused(self, job: JobDefinition) -> bool:
+        """Return whether an operator has paused a job, which needs the job table."""
+        return False

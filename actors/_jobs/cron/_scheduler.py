@@ -33,7 +33,8 @@ STOP_TIMEOUT: Final = 5.0
 
 MAX_UNFINISHED: Final = 10
 MAX_UNFINISHED_AGE: Final = 60.0
-"""Ticks are skipped while the number of waiting runs and the age of the oldest, in seconds, both reach these limits."""
+"""Ticks are skipped while the number of waiting runs and the age of the oldest, in seconds, both reach these limits.
+For a paused schedule, the number alone counts."""
 
 
 @final
@@ -112,8 +113,8 @@ class Scheduler:
             async with self._leases.claim(self._key, ttl=LOCK_TTL) as lock:
                 earlier = await self._read()
                 ticks, record = self._plan(earlier, now, is_last)
-                if ticks and not await self._is_overloaded(len(ticks)):
-                    for tick in ticks:
+                if ticks:
+                    for tick in ticks[: await self._room_for(len(ticks))]:
                         if tick not in self._unrecorded:
                             lock.check()
                             await self._queues.enqueue(self._request(tick))
@@ -137,16 +138,20 @@ class Scheduler:
         cron, catch_up, is_first = self._cron, self._job.catch_up, self._is_first
         return plan(cron, record, self._since, now, catch_up=catch_up, is_first=is_first, is_last=is_last)
 
-    async def _is_overloaded(self, ticks: int) -> bool:
-        """Return whether the runs take so much longer than the interval that their queue would grow forever."""
+    async def _room_for(self, ticks: int) -> int:
+        """Return how many due ticks to enqueue. The queue of a paused or slow schedule would otherwise grow forever."""
         count, oldest = await self._queues.unfinished(self._job)
+        if count + ticks > MAX_UNFINISHED and await self._queues.is_paused(self._job):
+            text = "Skipping ticks of %s, because it is paused and has %d unfinished ones. Resume it to run them."
+            self._warnings.warning("paused", text, self._job.name, max(count, MAX_UNFINISHED))
+            return max(0, MAX_UNFINISHED - count)
         # A process that starts finds an old backlog because of the downtime, and must still add the latest tick.
         if self._is_first or count - self._job.concurrency < MAX_UNFINISHED or (oldest or 0) <= MAX_UNFINISHED_AGE:
-            return False
+            return ticks
         text = "Skipping %s of %s, because %d earlier ones have not finished. Run it less often, or set timeout=."
         skipped = "a tick" if ticks == 1 else f"{ticks} ticks"
         self._warnings.warning("overloaded", text, skipped, self._job.name, count)
-        return True
+        return 0
 
     def _request(self, tick: float) -> JobRequest:
         return JobRequest(channel=self._job.channel, id=tick_id(self._job.name, tick), arguments={}, at=tick)

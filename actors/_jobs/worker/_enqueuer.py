@@ -101,6 +101,10 @@ class Enqueuer(JobQueues):
         await jobs.declare([QueueDeclaration(job.channel, job.capacity, job.concurrency, is_served=True)])
         return 0, None
 
+    async def is_paused(self, job: JobDefinition) -> bool:
+        jobs = self._jobs or await self._create_table()
+        return any(queue.is_paused for queue in await jobs.control.overview(job.channel, with_counts=False))
+
     async def _create_table(self) -> JobStore:
         self._jobs = await open_job_store(self.stores.control, self._registry.name)
         assert self._jobs is not None

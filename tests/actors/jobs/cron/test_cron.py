@@ -41,6 +41,8 @@ class Schedule:
             await trio.sleep(duration(tick))
             self.spans.append((began, trio.current_time()))
 
+        self.job = report
+
 
 async def run_until_cancelled(app):
     async with app.open():
@@ -398,6 +400,20 @@ async def test_a_run_that_hangs_leaves_a_bounded_backlog(simulation, store):
     await start(simulation, "east", schedule.app)
     await trio.sleep(335)
     assert schedule.ticks == [*range(10, 120, 10), 320, 330]
+
+
+@pytest.mark.parametrize("period", [2, 20])
+async def test_a_paused_schedule_keeps_ten_ticks_also_across_a_restart(simulation, period):
+    schedule = Schedule(f"*/{period} * * * * *")
+    first = await start(simulation, "east", schedule.app, schedule.job.pause)
+    await trio.sleep_until(13.5 * period)
+    await first.stop()
+    await trio.sleep(period)
+    await start(simulation, "west", schedule.app)
+    await trio.sleep_until(15.25 * period)
+    await start(simulation, "north", schedule.app, schedule.job.resume)
+    await trio.sleep_until(15.95 * period)
+    assert schedule.ticks == [*range(period, 11 * period, period)]
 
 
 @pytest.mark.actor_system(unread_failures=ValueError)
