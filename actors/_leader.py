@@ -16,8 +16,11 @@ lazy from leases import Claim
 
 from ._errors import InvalidSetting
 from ._model.core._actor import Actor
+from ._model.core._links import links_of
 from ._model.core._namespace import children_of
+from ._model.core._recovery import inherit_failures, keep_failed, recovery_of, take_failed
 from ._model.supervision._policy import UNDER_LOCK
+lazy from ._model.core._cell import Cell
 lazy from ._model.core._context import ActorContext
 lazy from ._model.supervision._child import AnyChild
 lazy from ._model.supervision._handle import Supervision
@@ -101,7 +104,19 @@ async def supervise_for_term(
     """Start `child` below the calling actor, which holds a lock. It begins no work once `term` has expired."""
     term.make_current()
     children_of(context.cell_).term = term
-    return await context.supervise(UNDER_LOCK, child, name=name)
+
+    def keep_if_failed(supervisor: Cell) -> None:
+        if supervisor.exit is not None and supervisor.exit.failed:
+            keep_failed(context.cell_, Term, supervisor)
+
+    def continue_counts(supervisor: Cell) -> None:
+        """A child that crashes in every term must not look healthy in each new one."""
+        recovery_of(supervisor)  # Only with this does it remember a child whose first start fails.
+        if (failed := take_failed(context.cell_, Term)) is not None:
+            inherit_failures(supervisor, failed)
+        links_of(supervisor).exit_callbacks.append(keep_if_failed)
+
+    return await context._supervise(UNDER_LOCK, (child,), name, (), "supervisor", continue_counts)  # pyright: ignore[reportPrivateUsage]
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 import attrs
 
-from actors._model.core._inspection import restarts_of
+from actors._model.core._recovery import restarts_of
 lazy from actors._model.core._cell import Cell
 
 from ._answers import Refused, parse_limit

@@ -19,7 +19,7 @@ from actors._model.core._internals import core_of
 from lifecycle._util._text import printable
 lazy from actors._model.core._system import System
 
-from ._text import MAX_TEXT, REDACTED, PublicText, public_path
+from ._text import MAX_TEXT, REDACTED, PublicText, WholeText, public_path
 from ._tree_index import FlatTree, YieldTimer, filter_text
 
 _SERIAL: Final = re.compile(r"#[0-9]+$")
@@ -43,7 +43,7 @@ class Presenter:
         kind: object = type(cast("object", value))
         if value is None or kind is int or kind is float or kind is bool:
             return value
-        if kind is PublicText:
+        if kind is PublicText or (kind is WholeText and not self.redacted):
             return str(value)
         if isinstance(value, msgspec.Struct):
             return {name: self.present(getattr(value, name), limit) for name in value.__struct_fields__}

@@ -5,9 +5,10 @@ from collections.abc import Callable, Iterable
 from itertools import chain, islice
 from typing import Any, Final
 
+import attrs
 import trio
 
-from actors._model.core._inspection import cells_of, dump_actor, restarts_of
+from actors._model.core._inspection import cells_of, dump_actor
 from actors._model.core._waiting import detail_of_wait, holder_of, waits_of
 from actors._model.mailbox._envelopes import NO_ITEM, SystemEnvelope
 from lifecycle._util._struct import Struct
@@ -15,7 +16,7 @@ lazy from actors._model.core._cell import Cell
 lazy from actors._model.telemetry._dump import ActorDump
 lazy from lifecycle import Budget
 
-from ._text import public, public_path
+from ._text import WholeText, public, public_path
 
 MAX_LISTED: Final = 200
 MAX_JOBS: Final = 32
@@ -113,7 +114,7 @@ def _row_fields(cell: Cell, state: ActorDump) -> tuple[Any, ...]:
         state.level,
         public(state.body),
         public(state.state),
-        restarts_of(cell),
+        state.restarts,
         state.queued,
         state.capacity,
         state.handled,
@@ -127,6 +128,7 @@ def _row_fields(cell: Cell, state: ActorDump) -> tuple[Any, ...]:
 def detail_of(cell: Cell, path_of: Callable[[Cell], str]) -> Detail:
     """Take a snapshot that includes the stack, mailbox and related actors."""
     state = dump_actor(cell, cell.group.level - cell.system.group.level, path_of(cell))
+    state = attrs.evolve(state, error=state.error and WholeText(state.error))
     links, box, parent = cell.links, cell.mailbox, cell.namespace.cell
     crash = None if cell.recovery is None else cell.recovery.crash
     _, sender, _ = next(iter(cell.handling()), NO_ITEM)

@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from actors._model.core._inspection import awaits_replacement, restarts_of
+from actors._model.core._inspection import state_of
+from actors._model.core._recovery import restarts_of
 from lifecycle._util._struct import Struct
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._recovery import CrashSummary
@@ -73,7 +74,7 @@ async def _add_up(sample: TreeSample, start: int, end: int) -> SubtreeSums:
 
 def _state(cell: Cell) -> str:
     if cell.state != "running":
-        return "restarting" if awaits_replacement(cell) else cell.state
+        return state_of(cell)
     if cell.system.is_worker_paused_.get(cell):
         return "paused"
     return "running" if cell.is_handling or cell.activities else "idle"

@@ -23,6 +23,13 @@ class PublicText(str):
     __slots__ = ()
 
 
+@final
+class WholeText(str):
+    """Printable application data that is bounded at its source, so that `Presenter` need not shorten it."""
+
+    __slots__ = ()
+
+
 def public(text: str) -> PublicText:
     """Mark a constant, or the name of a class or component, as visible without authorization."""
     return PublicText(printable(str(text), MAX_NAME))

@@ -21,6 +21,7 @@ from lifecycle._util._callables import name_of
 lazy from lifecycle import TaskGroup
 
 from ._cell import Cell
+from ._recovery import restarts_of
 from ._waiting import describe_wait, waits_of
 lazy from ._system_core import SystemCore
 
@@ -41,7 +42,7 @@ def dump_system(system: SystemCore) -> TreeDump:
     """Take a consistent snapshot, with parents before children and siblings in start order."""
     actors: list[ActorDump] = []
     omitted = 0
-    for cell, level, path, _ in walk(system):
+    for cell, level, path, _ in walk(system, with_missing=True):
         if len(actors) < MAX_ACTORS:
             actors.append(dump_actor(cell, level, path))
         else:
@@ -60,8 +61,9 @@ def walk(system: SystemCore, *, with_missing: bool = False) -> Iterator[tuple[Ce
         cell, level, above = todo.pop()
         path = f"{above}/{cell.name}"
         children = [] if cell.child_group is None else cells_of(cell.child_group)
-        if with_missing and cell.recovery is not None:
-            children[:0] = [each for each in _to_replace(cell) if each.exit is not None and each not in children]
+        if with_missing and (failed := _to_replace(cell)):
+            listed = set(children)
+            children[:0] = [each for each in failed if each.exit is not None and each not in listed]
         below = above if cell.body.transparent else path
         todo.extend([(child, level + 1, below) for child in children])
         yield cell, level, path, len(children)
@@ -72,13 +74,16 @@ def _to_replace(cell: Cell | None) -> Collection[Cell]:
 
 
 def awaits_replacement(cell: Cell) -> bool:
-    """Return whether an actor has terminated with a failure, and its supervisor replaces it when that restarts."""
+    """Return whether an actor has terminated with a failure, and is listed until another replaces it."""
     return cell.exit is not None and cell in _to_replace(cell.namespace.cell)
 
 
-def restarts_of(cell: Cell) -> int:
-    """Return the number of an actor's restarts, including those of the actors that it has replaced."""
-    return max(0, cell.generation - 1 + (0 if cell.recovery is None else cell.recovery.earlier_starts))
+def state_of(cell: Cell) -> str:
+    """Return `Cell.state`, or for an actor that `awaits_replacement`, "restarting" or "failed"."""
+    if not awaits_replacement(cell):
+        return cell.state
+    may_stay_down = any(each.recovery is not None and each.recovery.is_replaced_on_demand for each in cell.lineage())
+    return "failed" if may_stay_down else "restarting"
 
 
 def cells_of(group: TaskGroup) -> list[Cell]:
@@ -100,11 +105,9 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         busy, frames = True, _without_framework(work.stack()) if stack else ()
     elif stack and busy and not cell.awaits_decision:
         frames = _without_framework(task_stack(cell.task))
-    state: str = cell.state
+    state = state_of(cell)
     if state == "running":
         state = "paused" if cell.system.is_worker_paused_.get(cell) else state if busy else "idle"
-    elif awaits_replacement(cell):
-        state = "restarting"
     return ActorDump(
         path=path,
         level=level,
@@ -119,6 +122,7 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         age=cell.age,
         error=None if crash is None else crash.problem,
         stack=frames,
+        restarts=restarts_of(cell),
         waiting_for=tuple(map(describe_wait, waits_of(cell))) if stack else (),
     )
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from itertools import islice
 from math import inf
-from typing import final
+from typing import Any, Final, final
 
 import attrs
 import trio
@@ -30,6 +30,12 @@ from ._restart_log import RestartLog
 lazy from ._cell import Cell
 lazy from ._cell_state import Shortfall, SupervisorDecision
 lazy from ._remote_parts import RemoteInstance, RemoteSupervisor
+
+MAX_ERROR_TEXT: Final = 10_000
+"""The most characters that an actor keeps of its last error."""
+
+MAX_FAILED_KEPT: Final = 1000
+"""The most children that `keep_failed` keeps for one parent."""
 
 
 @attrs.frozen
@@ -56,8 +62,11 @@ class Recovery:
     """The most recent crash or failed job, for diagnostics. Survives restarts."""
     earlier_starts: int = 0
     """The starts of the actors that this one has replaced, for diagnostics."""
-    to_replace: dict[str | int, Cell] | None = None
-    """For a supervisor, the failed children that its next start replaces, by name or else by position."""
+    to_replace: dict[Any, Cell] | None = None
+    """The failed children whose replacements will continue their counts. For a supervisor, its next start replaces
+    them, and the key is a name or else a position. See also `keep_failed`."""
+    is_replaced_on_demand: bool = False
+    """Whether it has terminated, and is replaced only if a message arrives or a lock is acquired."""
     cause: Exception | None = None
     """The reason for the pending restart."""
     decision: SupervisorDecision | None = None
@@ -99,7 +108,7 @@ def recovery_of(cell: Cell) -> Recovery:
 
 def record_crash(cell: Cell, cause: BaseException, handling: str | None = None) -> None:
     """Keep a summary of `cause` for dumps and the dashboard."""
-    record_problem(cell, describe_error(cause), handling, application_line(cause))
+    record_problem(cell, describe_error(cause, MAX_ERROR_TEXT), handling, application_line(cause))
 
 
 def record_problem(cell: Cell, problem: str, handling: str | None = None, location: str | None = None) -> None:
@@ -113,6 +122,31 @@ def inherit_failures(cell: Cell, replaced: Cell) -> None:
     """Continue the restart count and last error of a replaced actor, so that a crash loop does not look healthy."""
     old, new = recovery_of(replaced), recovery_of(cell)
     new.crash, new.to_replace, new.earlier_starts = old.crash, old.to_replace, old.earlier_starts + replaced.generation
+
+
+def keep_failed(parent: Cell, slot: object, cell: Cell) -> None:
+    """Keep a failed child for diagnostics until `take_failed`. At the limit, the parent gets the oldest's counts."""
+    recovery, recovery_of(cell).is_replaced_on_demand = recovery_of(parent), True
+    kept = recovery.to_replace = recovery.to_replace or {}
+    kept[slot] = cell
+    if cell.exit is not None and cell.exit.cause is not None:
+        clear_locals(cell.exit.cause)
+    if len(kept) > MAX_FAILED_KEPT:
+        oldest = kept.pop(next(iter(kept)))
+        recovery.earlier_starts += restarts_of(oldest)
+        if (crash := recovery_of(oldest).crash) is not None:
+            recovery.crash = attrs.evolve(crash, number=crash.number + (recovery.crash.number if recovery.crash else 0))
+
+
+def take_failed(parent: Cell, slot: object) -> Cell | None:
+    """Remove and return the child that `keep_failed` has kept in `slot`, if there is one."""
+    kept = None if parent.recovery is None else parent.recovery.to_replace
+    return kept.pop(slot, None) if kept else None
+
+
+def restarts_of(cell: Cell) -> int:
+    """Return the number of an actor's restarts, including those of the actors that it has replaced."""
+    return max(0, cell.generation - 1 + (0 if cell.recovery is None else cell.recovery.earlier_starts))
 
 
 def crashed(cell: Cell, exc: Exception) -> Exit:

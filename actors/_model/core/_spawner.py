@@ -29,6 +29,7 @@ from ._keywords import keyword_error
 from ._open_scopes import uncancelled_task
 from ._sigterm import withhold
 from ._start import await_ready, start_cell
+lazy from ._cell import Cell
 lazy from ._inbox import Inbox
 lazy from ._namespace import ChildNamespace
 lazy from ._ref import AnyRef, Ref
@@ -158,7 +159,13 @@ class Spawner:
         return await self._supervise(strategy, children, name, needs, "supervisor")
 
     async def _supervise(
-        self, strategy: Strategy, children: tuple[AnyChild, ...], name: str | None, needs: Iterable[AnyRef], stem: str
+        self,
+        strategy: Strategy,
+        children: tuple[AnyChild, ...],
+        name: str | None,
+        needs: Iterable[AnyRef],
+        stem: str,
+        prepare: Callable[[Cell], None] | None = None,
     ) -> Supervision:
         check_arguments(strategy, children)
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -172,6 +179,8 @@ class Spawner:
                 transparent=name is None,
                 stem=stem,
             )
+            if prepare is not None:  # Its task has not run yet.
+                prepare(cell)
             await await_ready(cell)
         except ActorError as error:
             await withhold(error)  # noqa: ASYNC120

@@ -18,7 +18,7 @@ import trio
 from actors._errors import ActorStopped, ChildEnded
 from actors._model.core._deadlock import BlockingWaits, TrackedWait, stop_edges
 from actors._model.core._losses import KEY_NOT_RESTARTED, POLLER_NOT_RESTARTED
-from actors._model.core._recovery import decide, failed_in_handler, recovery_of, restart
+from actors._model.core._recovery import decide, failed_in_handler, inherit_failures, keep_failed, recovery_of, restart
 from actors._model.core._runner._task import run
 from actors._model.mailbox._envelopes import is_loss, timer_of
 from actors._model.stopping._work import has_follow_ups
@@ -87,6 +87,8 @@ class KeySupervisor:
         assert self._previous is not None
         with trio.CancelScope(shield=True):
             await self._previous.cell.wait_ended()
+        if _has_failed(self._previous.cell):
+            inherit_failures(cell, self._previous.cell)
         self._previous = cell.waits = None
         await run(cell)
 
@@ -184,6 +186,8 @@ class KeySupervisor:
         postpone_losses(cell, self._table.parent)
         if self._table.latest.get(self._key) is self:
             del self._table.latest[self._key]
+            if _has_failed(cell):
+                keep_failed(self._table.parent, self._key, cell)
 
     # -- decisions
 
@@ -246,6 +250,10 @@ class KeySupervisor:
         for _, _, ask in cell.undelivered():  # The termination would fail them before it has an exit to show.
             if ask is not None:
                 ask.fail(ActorStopped(cell.path, exit_))
+
+
+def _has_failed(cell: Cell) -> bool:
+    return cell.exit is not None and cell.exit.failed
 
 
 def _has_work(cell: Cell) -> bool:

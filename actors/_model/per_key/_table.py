@@ -10,6 +10,7 @@ from actors._errors import ActorStopped, MailboxFull
 from actors._model.core._actor import Actor
 from actors._model.core._internals import cell_of, queue_of
 from actors._model.core._namespace import children_of
+from actors._model.core._recovery import inherit_failures, take_failed
 from actors._model.core._runner._task import start_task
 from actors._model.core._start import new_cell, start_child_now
 lazy from actors._model.core._cell import Cell
@@ -97,10 +98,16 @@ class KeyTable:
         if previous is None and len(self.latest) >= settings.max_keys:
             raise TooManyKeys(parent.path, settings.max_keys, len(self.latest))
         actor = KeySupervisor(self, key)
-        name = None if self._names is None else self._names.name_for(key)
+        name: str | None = None
+        if (failed := take_failed(parent, key)) is not None:
+            name = failed.name  # A key that keeps crashing must keep its row in the dashboard.
+        elif self._names is not None:
+            name = self._names.name_for(key)
         cell = new_cell(
             children_of(parent), settings.body, (key, *settings.args), name, settings.mailbox, settings.inline, actor
         )
+        if failed is not None:
+            inherit_failures(cell, failed)
         cell.namespace.add(cell)
         actor.adopt(cell, previous)
         self.latest[key] = actor

@@ -5,7 +5,7 @@ from typing import final
 
 import attrs
 
-from lifecycle._util._text import printable
+from lifecycle._util._text import MAX_TEXT, printable
 
 MAX_INDENT = 32
 """The maximum number of indentation levels in the text output."""
@@ -31,11 +31,13 @@ class ActorDump:
     age: float
     """Seconds spent on the current message."""
     error: str | None
-    """A summary of the most recent crash or failed job, if any."""
+    """The most recent crash or failed job, if any, on one line of up to 10,000 characters."""
     stack: tuple[str, ...]
     """The stack, innermost frame last. Empty for an idle actor."""
     waiting_for: tuple[str, ...] = ()
     """Up to ten actors or locks that its handler, calls or jobs wait for, such as `/runner (Runner.run, 5 s)`."""
+    restarts: int = 0
+    """Unlike `generation`, this includes the restarts of the failed actors that this one has replaced."""
 
 
 @final
@@ -48,15 +50,15 @@ class TreeDump:
     omitted: int = 0
 
     def __str__(self) -> str:
-        return "\n".join(map(printable, self._lines()))
+        return "\n".join(printable(line, MAX_TEXT) for line in self._lines())
 
     def _lines(self) -> Iterator[str]:
         yield f"system {self.name}: {len(self.actors) + self.omitted} actors"
         for actor in self.actors:
             indent = "  " * min(actor.level + 1, MAX_INDENT)
             line = f"{indent}{actor.path}  {actor.body}  {actor.state}  {actor.queued} queued, {actor.handled} handled"
-            if actor.generation > 1:
-                line += f", started {actor.generation} times"
+            if actor.restarts:
+                line += f", started {actor.restarts + 1} times"
             if actor.message is not None:
                 line += f", handling {actor.message} for {actor.age:.3f} s"
             if actor.error is not None:

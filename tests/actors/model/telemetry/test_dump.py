@@ -161,13 +161,12 @@ async def test_dump_shows_restarting_and_stopping_actors(actor_system: System) -
 async def test_the_last_error_outlives_the_restart(actor_system: System) -> None:
     child = await supervised(actor_system, Doer)
     await crash(child, ValueError("first"))
-    await crash(child, ValueError("a long\n\n  story " + "x" * 1000))
+    await crash(child, ValueError("a long\n\n  story " + "x" * 3000))
     actor = actor_system.dump().actors[-1]
     assert (actor.generation, actor.state, actor.capacity) == (3, "idle", 1000)
     assert actor.error is not None
-    assert actor.error.startswith("ValueError: a long story xxx")
-    assert len(actor.error) < 250
-    assert "last error ValueError: a long story" in str(actor_system.dump())
+    assert actor.error == "ValueError: a long story " + "x" * 3000
+    assert f"last error {actor.error}" in str(actor_system.dump())
 
 
 async def test_an_actor_may_dump_its_own_system(actor_system: System) -> None:
