@@ -4,6 +4,8 @@ import { el, setText } from "./dom.js";
 import * as format from "./format.js";
 import { Plot } from "./plot.js";
 
+const ENTITY_PATH = /:[^/]*#\d+/;
+
 export class Detail {
   /** `hooks`: `open(path)` shows another actor, `close()` hides the pane, `confirmAction(name, path)` stops or restarts one. */
   constructor(root, hooks) {
@@ -49,13 +51,16 @@ export class Detail {
     this.root.querySelector(".inside").scrollTop = 0;
   }
 
-  show({ actor, track, fresh }, adminEnabled) {
+  show({ actor, track, fresh }, adminEnabled, redacted) {
     if (this.path == null || (actor && actor.path !== this.path)) return;
     this.root.classList.toggle("gone", actor === null);
-    setText(this.state, actor?.state ?? "ended");
-    this.state.dataset.state = actor?.state ?? "ended";
+    const isHidden = redacted && ENTITY_PATH.test(this.path) && !this.path.includes(":[redacted]");
+    const state = actor?.state ?? (isHidden ? "unknown" : "ended");
+    setText(this.state, state);
+    this.state.dataset.state = state;
     if (actor === null) {
-      this.#section("gone", true, () => ["There is no actor at this path: it has stopped or has not started yet."]);
+      const text = isHidden ? "Sign in to see an entity." : "There is no actor at this path: it has stopped or has not started yet.";
+      this.#section("gone", text, () => [text]);
       this.#keepSections(["gone"]);
       this.orders.hidden = true;
       return;
@@ -175,7 +180,7 @@ export class Detail {
     const isFixed = actor.state !== "restarting" && (!actor.restart || actor.restart === "temporary");
     this.orders.hidden = !adminEnabled || actor.path.includes(":[redacted]");
     this.restart.disabled = isFixed;
-    this.restart.title = isFixed ? "Temporary and unsupervised actors cannot be restarted" : "";
+    this.restart.title = isFixed ? "Failed, temporary and unsupervised actors cannot be restarted" : "";
   }
 }
 

@@ -58,7 +58,7 @@ function show(message, redacted) {
     table.show(message);
     showCount(message.total);
   }
-  if ("actor" in message) detail.show(message, head.orders);
+  if ("actor" in message) detail.show(message, head.orders, redacted);
   if (message.jobs) jobs.show(message.jobs, message.part, head.orders, redacted);
   else if (message.part) panels.show(jobs.withRunButtons(message.part, head.orders, redacted));
   if (tab === "entities") entities.show(head.orders, redacted);

@@ -36,6 +36,7 @@ export class Plot {
     );
     this.root = el("figure", { class: "plot", title: note },
       el("figcaption", {}, el("span", {}, title), this.number, this.when), this.canvas);
+    this.#draw();
   }
 
   add(samples) {

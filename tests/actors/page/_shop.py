@@ -21,7 +21,7 @@ class Shop:
         self.is_fixed = False
         self.charged: list[str] = []
 
-        @app.job(retries=0, keep_result=3600)
+        @app.job(retries=0, keep_result=None if url.startswith("etcd") else 3600)
         async def charge(card: str) -> str:
             if card == "hang":
                 await trio.sleep_forever()

@@ -52,6 +52,18 @@ async def test_a_lost_token_removes_the_results_of_a_search(chromium):
             tab.problems[:] = [each for each in tab.problems if "403" not in each]
 
 
+async def test_a_lost_token_removes_an_entitys_actor_and_does_not_call_it_ended(chromium):
+    orders = Orders("embedded:")
+    async with standalone(orders) as page:
+        await orders.app.ref(orders.Order, "alice").ask(Place([]))
+        (actor,) = (await page.json("/tree.json?filter=alice"))["actors"]
+        async with open_dashboard(chromium, page, f"#{actor['path']}") as tab:
+            await shows(tab, "#detail .state", "idle")
+            await tab.run("sessionStorage.clear()")
+            await shows(tab, "#detail .rest", "Sign in to see an entity.")
+            await shows(tab, "#detail .state", "unknown")
+
+
 async def test_the_entity_search_follows_the_url_and_takes_the_names_in_the_tree(chromium, tmp_path):
     orders = Orders(f"sqlite:{tmp_path}/shop.db")
     async with standalone(orders) as page:
