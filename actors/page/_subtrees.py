@@ -8,7 +8,7 @@ from lifecycle._util._struct import Struct
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._recovery import CrashSummary
 
-from ._rows import row_of
+from ._rows import WaitRow, row_of
 from ._text import public
 from ._tree_index import YieldTimer
 lazy from ._sampler import TreeSample
@@ -30,6 +30,7 @@ class SubtreeSums(Struct, frozen=True, kw_only=True):
     message: str | None
     """The one that has been processed longest."""
     age: float | None
+    waiting_for: tuple[WaitRow, ...]
     errors: int
     error: str | None
     """The latest."""
@@ -67,6 +68,7 @@ async def _add_up(sample: TreeSample, start: int, end: int) -> SubtreeSums:
         rate=round((handled - sum(sample.before[start:end])) / sample.elapsed, 1),
         message=None if busy is None else busy.message,
         age=None if busy is None else busy.age,
+        waiting_for=() if busy is None else busy.waiting_for,
         errors=sum(crash.number for crash in crashes),
         error=max(crashes, key=lambda crash: crash.at).problem if crashes else None,
     )

@@ -10,6 +10,9 @@ MAX_LINE: Final = 2000
 MAX_TEXT: Final = 100_000
 """Default limits in characters: of one line, and of a text with several lines."""
 
+MAX_LAST_ERROR: Final = 4000
+"""The limit of the last error that an actor or a schedule keeps for its views."""
+
 MAX_DESCRIPTION: Final = 1000
 MAX_DESCRIBED_MEMBERS: Final = 10
 MAX_MESSAGE: Final = 200

@@ -21,7 +21,7 @@ from actors._model.mailbox._queue import NO_HANDLERS
 from lifecycle._util._error_observers import report_caught
 from lifecycle._util._exception_tree import leaves, members
 from lifecycle._util._exceptions import clear_locals
-from lifecycle._util._text import describe_error
+from lifecycle._util._text import MAX_LAST_ERROR, describe_error
 from lifecycle._util._tracebacks import application_line
 
 from ._losses import CRASHED, INTERRUPTED_BY_CRASH, UNPROCESSED
@@ -30,9 +30,6 @@ from ._restart_log import RestartLog
 lazy from ._cell import Cell
 lazy from ._cell_state import Shortfall, SupervisorDecision
 lazy from ._remote_parts import RemoteInstance, RemoteSupervisor
-
-MAX_ERROR_TEXT: Final = 10_000
-"""The most characters that an actor keeps of its last error."""
 
 MAX_FAILED_KEPT: Final = 1000
 """The most children that `keep_failed` keeps for one parent."""
@@ -108,7 +105,7 @@ def recovery_of(cell: Cell) -> Recovery:
 
 def record_crash(cell: Cell, cause: BaseException, handling: str | None = None) -> None:
     """Keep a summary of `cause` for dumps and the dashboard."""
-    record_problem(cell, describe_error(cause, MAX_ERROR_TEXT), handling, application_line(cause))
+    record_problem(cell, describe_error(cause, MAX_LAST_ERROR), handling, application_line(cause))
 
 
 def record_problem(cell: Cell, problem: str, handling: str | None = None, location: str | None = None) -> None:

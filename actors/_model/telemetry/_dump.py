@@ -5,7 +5,7 @@ from typing import final
 
 import attrs
 
-from lifecycle._util._text import MAX_TEXT, printable
+from lifecycle._util._text import MAX_LAST_ERROR, MAX_LINE, printable
 
 MAX_INDENT = 32
 """The maximum number of indentation levels in the text output."""
@@ -31,7 +31,7 @@ class ActorDump:
     age: float
     """Seconds spent on the current message."""
     error: str | None
-    """The most recent crash or failed job, if any, on one line of up to 10,000 characters."""
+    """The most recent crash or failed job, if any, on one line of up to 4,000 characters."""
     stack: tuple[str, ...]
     """The stack, innermost frame last. Empty for an idle actor."""
     waiting_for: tuple[str, ...] = ()
@@ -50,7 +50,7 @@ class TreeDump:
     omitted: int = 0
 
     def __str__(self) -> str:
-        return "\n".join(printable(line, MAX_TEXT) for line in self._lines())
+        return "\n".join(printable(line, MAX_LINE + MAX_LAST_ERROR) for line in self._lines())
 
     def _lines(self) -> Iterator[str]:
         yield f"system {self.name}: {len(self.actors) + self.omitted} actors"

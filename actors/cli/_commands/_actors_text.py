@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from actors.cli._format import duration
-from lifecycle._util._text import MAX_TEXT, counted, printable
+from lifecycle._util._text import MAX_LAST_ERROR, counted, printable
 
 lazy from ._dashboard_client import ActorDetails, ActorRow, ActorTree, BusyActors
 
@@ -68,7 +68,7 @@ def details(actor: ActorDetails) -> Iterator[str]:
         yield f"processing for {duration(actor.age)}: {printable(actor.message)}"
     yield from _waits(actor)
     if actor.error is not None:
-        yield f"last error: {printable(actor.error, MAX_TEXT)}"
+        yield f"last error: {printable(actor.error, MAX_LAST_ERROR)}"
     for name, text in ("while handling", actor.error_handling), ("raised at", actor.error_location):
         if text is not None:
             yield f"  {name} {printable(text)}"

@@ -291,7 +291,9 @@ export class Table {
     setText(row.handled, format.count(line.handled));
     setText(row.restarts, format.count(line.restarts));
     row.restarts.classList.toggle("none", !line.restarts);
-    setText(row.message, line.message ?? "");
+    const doing = [line.message, ...line.waiting_for.map((wait) => `waiting for ${format.wait(wait)}`)].filter(Boolean);
+    setText(row.message, doing.join(", "));
+    row.age.title = doing.join("\n");
     setText(row.since, line.message && line.age >= 0.001 ? format.time(line.age) : "");
     row.age.classList.toggle("hot", line.age >= 10);
     row.root.classList.toggle("busy", line.message != null);

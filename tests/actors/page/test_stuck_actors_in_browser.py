@@ -20,6 +20,7 @@ async def test_an_actor_shows_whom_it_waits_for(chromium):
         caller = await page.system.spawn(Caller, name="caller")
         caller.tell(Caller.call(lambda: runner.ask(Runner.run("hunter2"))))
         async with open_dashboard(chromium, page) as tab:
+            await shows(tab, ".line:has([title='/caller']) .c-age", "waiting for /runner (Runner.run, ")
             await press(tab, ".line:has([title='/caller'])")
             for text in "Waiting for", "/runner (Runner.run, ":
                 await shows(tab, "#detail", text)

@@ -5,6 +5,7 @@ import trio
 
 from actors import Actor, Backoff, Child, method, one_for_one
 from actors._model.core import _recovery
+from actors.app import App
 from actors.keepalive import as_leader
 from leases import open_leases
 
@@ -47,8 +48,9 @@ async def test_the_parent_takes_the_counts_of_failed_keys_beyond_the_limit(actor
     assert sorted((each.restarts, each.error) for each in failed) == [(1, f"OSError: crash {key}") for key in (7, 8, 9)]
 
 
+@pytest.mark.parametrize("is_singleton", [False, True])
 @pytest.mark.parametrize("place", ["start", "task"])
-async def test_the_child_of_a_leader_keeps_its_counts_across_terms(actor_system, place):
+async def test_the_child_of_a_leader_keeps_its_counts_across_terms(actor_system, place, is_singleton):
     starts = []
 
     async def poller(inbox):
@@ -62,12 +64,17 @@ async def test_the_child_of_a_leader_keeps_its_counts_across_terms(actor_system,
             await trio.sleep(0.5)
         raise OSError("no volume")
 
-    leases = await actor_system.enter(open_leases("embedded:"))
-    leader = as_leader(leases.claim("poller"), Child(poller, name="poller"))
-    supervision = await actor_system.supervise(one_for_one(1000, backoff=Backoff(3, max=3)), leader)
+    if is_singleton:
+        app = App("shop", store="embedded:")
+        app.actor(poller, singleton=True, name="poller")
+        await actor_system.enter(app.open())
+        system = app.system
+    else:
+        system, leases = actor_system, await actor_system.enter(open_leases("embedded:"))
+        leader = as_leader(leases.claim("poller"), Child(poller, name="poller"))
+        await system.supervise(one_for_one(1000, backoff=Backoff(3, max=3)), leader)
     await trio.sleep(2)
     while len(starts) < 15:
-        [actor] = [each for each in actor_system.dump().actors if each.body.endswith("poller")]
+        [actor] = [each for each in system.dump().actors if each.body.endswith("poller")]
         assert (actor.restarts, actor.error) == (len(starts) - 1, "OSError: no volume")
         await trio.sleep(0.37)
-    await supervision.stop()
