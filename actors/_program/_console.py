@@ -1,7 +1,10 @@
-"""What a program writes to standard error: its log, the shutdown report, and the answer to Ctrl-C."""
+"""What a program writes to standard error: its log, the shutdown report, and the answers to Ctrl-C and SIGUSR1."""
 
+import _thread
 import logging
+import signal
 import sys
+import threading
 from collections.abc import Generator
 from contextlib import contextmanager, suppress
 from typing import Final
@@ -10,6 +13,8 @@ from actors._model.core._internals import core_of
 lazy from actors._model.core._idle._work import describe_work
 lazy from actors._model.core._system import System
 lazy from lifecycle import ShutdownReport
+
+lazy from ._live_systems import log_dump
 
 LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(name)s: %(message)s"
 
@@ -39,6 +44,34 @@ def default_logging() -> Generator[None]:
     finally:
         handler.setFormatter(formatter)
         handler.removeFilter(is_not_report)
+
+
+@contextmanager
+def dump_at_sigusr1() -> Generator[None]:
+    """Log the dump of each open system at SIGUSR1, unless the program handles that signal."""
+    if threading.current_thread() is not threading.main_thread() or _is_handled(signal.SIGUSR1):
+        yield
+        return
+    signal.signal(signal.SIGUSR1, _start_dump)
+    try:
+        yield
+    finally:
+        if signal.getsignal(signal.SIGUSR1) is _start_dump:
+            signal.signal(signal.SIGUSR1, signal.SIG_DFL)
+
+
+def _is_handled(number: int) -> bool:
+    # Only the kernel knows a handler of C code, such as that of `faulthandler.register`.
+    with suppress(OSError, IndexError), open("/proc/self/status", "rb") as status:
+        if int(status.read().partition(b"\nSigCgt:")[2].split()[0], 16) >> (number - 1) & 1:
+            return True
+    return signal.getsignal(number) != signal.SIG_DFL
+
+
+def _start_dump(number: int, frame: object) -> None:
+    # The interrupted code may hold a lock of `threading` or of an import, so the new thread resolves the lazy name.
+    with suppress(RuntimeError):  # The process has reached its limit of threads.
+        _thread.start_new_thread(lambda: log_dump(), ())
 
 
 def print_report(report: ShutdownReport) -> None:

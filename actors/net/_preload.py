@@ -29,6 +29,7 @@ MODULES: Final = (
     "actors._model.mailbox._bursts",
     "actors._model.mailbox._traced",
     "actors._model.routing._async_source",
+    "actors._program._live_systems",
     "actors.aio._streams",
     "actors.aio._waiting_readers",
     "decimal",

@@ -26,7 +26,7 @@ _tenure_parent_script = None
 def main(release: str, program_path: str, *descriptors: str) -> None:
     """Call the `main` function of the program, with the arguments that the parent sends."""
     global _tenure_parent_script
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1):
         signal.signal(number, _ignore_signal)  # Terminals and service managers signal every process.
     if release != RELEASE:  # The parent's pickles name private classes and functions, which may have changed.
         sys.exit(

@@ -41,8 +41,8 @@ class ChildProcess:
     ) -> ChildProcess:
         """Start a process that calls `program.main` with `arguments`, which travel as JSON.
 
-        It inherits `connections`, stdout and stderr, and its stdin is `/dev/null`. It ignores SIGINT, SIGTERM and
-        SIGHUP unless its program changes that. Raises `OSError`. Cancellation leaves no process behind.
+        It inherits `connections`, stdout and stderr, and its stdin is `/dev/null`. It ignores SIGINT, SIGTERM, SIGHUP
+        and SIGUSR1 unless its program changes that. Raises `OSError`. Cancellation leaves no process behind.
         """
         if (tracker := _duplicate_resource_tracker()) is not None:
             connections.inherited.append(tracker)
