@@ -37,7 +37,7 @@ READ_TIMEOUT: Final = 10.0
 """Seconds for an event loop to finish reading, once it has begun."""
 
 _ROOT: Final = Path(__file__).parents[2]
-_OWN_FRAMES: Final = tuple(f"{_ROOT / name}{os.sep}" for name in ("actors", "lifecycle", "_tenure"))
+_DISPATCH_FRAMES: Final = (f"{_ROOT / 'actors' / '_model'}{os.sep}", "<@method>")
 
 _log = get_logger("tenure.actors")
 _dumping: Final = threading.Lock()
@@ -100,10 +100,11 @@ def _read_loop[T](
 
 
 def _stack_of(thread: int) -> list[str]:
-    """Return the frames of the application, or all of them if it has none."""
+    """Return the frames from the running handler inward, or all of them if no handler runs."""
     frames = thread_frames(thread) if thread in sys._current_frames() else ()  # pyright: ignore[reportPrivateUsage]
-    shown = [frame for frame in frames if not frame.startswith(_OWN_FRAMES)] or frames
-    return [f"  {printable(frame)}" for frame in shown]
+    is_dispatch = [frame.startswith(_DISPATCH_FRAMES) for frame in frames]
+    handlers = [place for place in range(1, len(frames)) if is_dispatch[place - 1] and not is_dispatch[place]]
+    return [f"  {printable(frame)}" for frame in frames[max(handlers, default=0) :]]
 
 
 @final

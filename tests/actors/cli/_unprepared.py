@@ -76,7 +76,7 @@ async def several():
         await first.wait_stopped()
 
 
-def serve_with_uvicorn():
+def serve_with_uvicorn(loop):
     import uvicorn
     from starlette.applications import Starlette
 
@@ -88,13 +88,13 @@ def serve_with_uvicorn():
             (await aio.call(system.spawn(Runner, name="runner"))).tell(Runner.wait())
             yield
 
-    uvicorn.run(Starlette(lifespan=lifespan), host="127.0.0.1", port=0, log_level="error")
+    uvicorn.run(Starlette(lifespan=lifespan), host="127.0.0.1", port=0, loop=loop, log_level="error")
 
 
 if __name__ == "__main__":
     host, work = sys.argv[1:]
     if host == "uvicorn":
-        serve_with_uvicorn()
+        serve_with_uvicorn(loop=work)
     elif host == "several":
         trio.run(several)
     else:

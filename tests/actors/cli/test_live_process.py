@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import stat
 import subprocess
@@ -90,8 +91,9 @@ def test_a_blocked_event_loop_shows_its_handler(tree, work):
             assert stack.endswith(f"in Runner.{work}\n")
 
 
-def test_a_system_under_uvicorn_answers(tree):
-    with running("wait", "uvicorn") as child:
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_system_under_uvicorn_answers(tree, loop):
+    with running(loop, "uvicorn") as child:
         text = tree(child.process.pid, "--stacks")
         assert text.startswith("web, up")
         assert "in Runner.wait" in text
@@ -155,6 +157,18 @@ def test_other_programs_are_refused_and_keep_running(tree):
         plain.expect("ready")
         assert "has no open actor system" in tree(plain.process.pid, status=1)
         assert (plain.process.poll(), plain.errors) == (None, [])
+
+
+def test_another_version_of_python_is_refused_and_keeps_running(tree):
+    python = shutil.which("python3", path=os.defpath)
+    program = "import sys; print(sys.version_info[1], flush=True); input()"
+    if python is None:
+        pytest.skip("the operating system has no Python")
+    with Child("-c", program, python=python, fork=False) as other:
+        if int(other.read_line()) == sys.version_info.minor:
+            pytest.skip("the operating system has the same Python")
+        assert f"a process of Python 3.{sys.version_info.minor}" in tree(other.process.pid, status=1)
+        assert (other.process.poll(), other.errors) == (None, [])
 
 
 @needs_root
