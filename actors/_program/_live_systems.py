@@ -9,7 +9,6 @@ Rejected: Reading in the signal handler. It would see half of an update, and cou
 
 import logging
 import os
-import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -101,7 +100,7 @@ def _read_loop[T](
 
 def _stack_of(thread: int) -> list[str]:
     """Return the frames from the running handler inward, or all of them if no handler runs."""
-    frames = thread_frames(thread) if thread in sys._current_frames() else ()  # pyright: ignore[reportPrivateUsage]
+    frames = thread_frames(thread)
     is_dispatch = [frame.startswith(_DISPATCH_FRAMES) for frame in frames]
     handlers = [place for place in range(1, len(frames)) if is_dispatch[place - 1] and not is_dispatch[place]]
     return [f"  {printable(frame)}" for frame in frames[max(handlers, default=0) :]]

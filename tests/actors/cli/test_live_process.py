@@ -88,7 +88,8 @@ def test_a_blocked_event_loop_shows_its_handler(tree, work):
         for text in tree(child.process.pid), logged(child, f"in Runner.{work}"):
             before, _, stack = text.partition("The event loop has been blocked for at least")
             assert "/runner" in before
-            assert stack.endswith(f"in Runner.{work}\n")
+            (frame,) = stack.splitlines()[1:]
+            assert frame.endswith(f"in Runner.{work}")
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
