@@ -1,6 +1,7 @@
 """The part of `tenure tree --pid` that runs in the inspected process. It answers as a dashboard would."""
 
 from functools import partial
+from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
@@ -49,6 +50,7 @@ async def _read(query: Query, system: System) -> SystemAnswer:
     if found.status != 200:
         return SystemAnswer(refusal=found.body.decode().strip())
     oldest = await tree("age", query.stacks + 1) if query.stacks else None
+    rows: list[dict[str, Any]]
     rows = msgspec.json.decode(oldest.body)["actors"] if oldest is not None and oldest.status == 200 else []
     paths = [row["path"] for row in rows if row["message"]]
     details = [await api.actor(_request(path=path)) for path in paths[: query.stacks]]
