@@ -107,7 +107,8 @@ def dump_actor(cell: Cell, level: int, path: str, *, stack: bool = True) -> Acto
         frames = _without_framework(task_stack(cell.task))
     state = state_of(cell)
     if state == "running":
-        state = "paused" if cell.system.is_worker_paused_.get(cell) else state if busy else "idle"
+        is_idle = not busy and cell.current is None  # A `def` handler can run while the actor's own task waits.
+        state = "paused" if cell.system.is_worker_paused_.get(cell) else "idle" if is_idle else state
     return ActorDump(
         path=path,
         level=level,

@@ -57,6 +57,8 @@ async def main(system, work="wait"):
         print(await remote.ask(Runner.pid()), await pool.run(os.getpid, task_timeout=60), flush=True)
         await trio.to_thread.run_sync(input)
         print(await remote.ask(Runner.pid()), await pool.run(os.getpid, task_timeout=60), flush=True)
+    elif work == "sleep":  # The handler runs in the caller's task.
+        await runner.ask(Runner.sleep())
     else:
         runner.tell(getattr(Runner, work)())
     await system.wait_stopped()

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import stat
@@ -87,7 +88,7 @@ def test_a_blocked_event_loop_shows_its_handler(tree, work):
         child.signal(signal.SIGUSR1)
         for text in tree(child.process.pid), logged(child, f"in Runner.{work}"):
             before, _, stack = text.partition("The event loop has been blocked for at least")
-            assert "/runner" in before
+            assert re.search(r"/runner +(Runner +)?running", before)
             (frame,) = stack.splitlines()[1:]
             assert frame.endswith(f"in Runner.{work}")
 
