@@ -16,7 +16,7 @@ lazy from actors.tubes._job_store._tube import Tube
 lazy from leases import ClaimHolder, LeaseManagerSnapshot
 lazy from lifecycle import Schedule
 
-from ._text import public
+from ._text import WholeText, public
 lazy from ._cached_read import CachedRead
 
 MAX_ROWS: Final = 500
@@ -77,7 +77,11 @@ def with_age(tables: list[Table], source: CachedRead[Any]) -> list[Table]:
 
 
 def _cell(column: Column, value: object) -> object:
-    return public(value) if isinstance(value, str) and column.title in PUBLIC_COLUMNS else value
+    if not isinstance(value, str):
+        return value
+    if column.kind == "error":  # This may be the only view of it.
+        return WholeText(value)
+    return public(value) if column.title in PUBLIC_COLUMNS else value
 
 
 TUBE_COLUMNS: Final[tuple[tuple[str, ColumnFormat], ...]] = (

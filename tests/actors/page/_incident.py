@@ -35,8 +35,8 @@ async def crash_loop(system, backoff, pricer=None):
     await system.supervise(strategy, Child(Supervisor, one_for_one(3, backoff=None), *children), name="shop")
 
 
-def failing_task(period, **options):
+def failing_task(period, error="the disk is full", **options):
     async def back_up() -> None:
-        raise OSError("the disk is full")
+        raise OSError(error)
 
     return Child(ScheduledTask, Schedule("backup", back_up, FixedRate(period), **options), name="backup")
