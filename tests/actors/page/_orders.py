@@ -34,6 +34,7 @@ class Orders:
         settings = EntitySettings(max_attempts=max_attempts, timeout=100)
         self.app = app = App("shop", url, jobs=["charge", "pack"], admin=admin, entity_settings=settings)
         self.is_fixed = False
+        self.problem = "no stock"
         self.notes: list[str] = []
         orders = self
 
@@ -65,7 +66,7 @@ class Orders:
             @handles(Note)
             def note(self, msg: Note) -> None:
                 if not orders.is_fixed:
-                    raise LookupError(f"<img src=x> no stock for {msg.text}")
+                    raise LookupError(f"<img src=x> {orders.problem} for {msg.text}")
                 orders.notes.append(msg.text)
 
             @handles(JobEnded)

@@ -5,7 +5,7 @@ import pytest
 from actors import one_for_one
 
 from ._incident import crash_loop, failing_task
-from ._orders import Note, Orders
+from ._orders import Orders
 from ._shop import standalone
 from .test_browser import fast_updates, open_dashboard  # noqa: F401 (a fixture)
 from .test_jobs_in_browser import fast_polls, press, shows  # noqa: F401 (a fixture)
@@ -73,7 +73,8 @@ async def test_a_long_error_of_a_schedule_or_an_entity_can_be_read_to_its_end(ch
     orders, error = Orders(f"sqlite:{tmp_path}/shop.db"), f"{'very ' * 180}long"
     async with standalone(orders) as page:
         await page.system.supervise(one_for_one(), failing_task(3600, f"{'x' * 2000} {error}"))
-        await orders.app.ref(orders.Order, "17").send(Note(error))
+        orders.problem = error
+        await orders.arm("17")
         async with open_dashboard(chromium, page) as tab:
             for route, selector in ("#schedules", "#tables td.error"), ("#entities?key=17", "#entity-view .error"):
                 await tab.run(f"location.hash = {route!r}")
