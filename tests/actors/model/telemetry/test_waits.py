@@ -3,11 +3,14 @@
 import re
 import signal
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
 
 import pytest
 import trio
 
-from actors import Actor, DeferredReply, Mailbox, batched, method, open_system
+from actors import Actor, DeferredReply, Mailbox, Request, batched, handles, method, open_system
+from actors.app import App
+from actors.entities import Entity
 from actors.node import in_process
 from leases import open_leases
 
@@ -49,6 +52,11 @@ class Runner(Actor):
 class KeyedRunner(Runner):
     def __init__(self, key):
         pass
+
+
+@dataclass
+class Checkout(Request[None]):
+    pass
 
 
 class Caller(Actor):
@@ -184,6 +192,28 @@ async def test_a_lock_shows_its_holder(actor_system, place):
         await caller.kill()
         await holder.kill()
         nursery.cancel_scope.cancel()
+
+
+async def test_a_job_that_waits_for_an_entity(actor_system):
+    app, is_done = App("shop", store="embedded:"), trio.Event()
+
+    @app.entity
+    class Cart(Entity[Checkout, list[str]]):
+        @handles(Checkout)
+        async def check_out(self, msg: Checkout) -> None:
+            await is_done.wait()
+
+    @app.job
+    async def bill() -> None:
+        await app.ref(Cart, "alice").ask(Checkout())
+
+    async with app.open():
+        await bill.enqueue()
+        await trio.sleep(3)
+        [worker] = [actor for actor in app.system.dump().actors if actor.waiting_for]
+        is_done.set()
+    assert re.fullmatch(r"Cart\['alice'\] \(Checkout, \d s\)", *worker.waiting_for)
+    assert worker.stack[-1].endswith(".bill")
 
 
 @pytest.mark.parametrize("message", [Runner.block(), Runner.block_in_task()])
