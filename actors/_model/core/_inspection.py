@@ -16,8 +16,8 @@ import trio
 from actors._model.telemetry._dump import ActorDump, TreeDump
 from lifecycle._metrics._label_limit import LabelLimiter
 from lifecycle._tasks._stack import task_stack
-from lifecycle._tasks._waits import without_wait_frames
 from lifecycle._util._callables import name_of
+from lifecycle._util._task_waits import without_wait_frames
 lazy from lifecycle import TaskGroup
 
 from ._cell import Cell

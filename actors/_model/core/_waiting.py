@@ -12,8 +12,7 @@ from typing import Any, Final, cast
 lazy from trio.lowlevel import Task
 
 from actors._model.mailbox._blocked_sends import send_when_space
-from actors._model.routing._group import GroupBackpressure
-from lifecycle._tasks._waits import Wait, shows_wait, wait_of
+from lifecycle._util._task_waits import Wait, shows_wait, wait_of
 
 from ._calls._stream import Stream
 from ._cell import Cell
@@ -132,10 +131,6 @@ def _of_send(names: Mapping[str, Any]) -> Wait:
     return Wait(names["box"].cell, f"{type(names['item'][0]).__qualname__}, mailbox full")
 
 
-def _of_group(names: Mapping[str, Any]) -> Wait:
-    return Wait(f"a member of group {names['self']._group.name}", "all are full or restarting")
-
-
 # These are marked here, because their modules cannot import this one.
 _ref, _stream = cast("Any", Ref), cast("Any", Stream)
 shows_wait(_of_ask)(_ref.ask)
@@ -144,4 +139,3 @@ shows_wait(lambda names: Wait(names["self"]._mailbox.cell, "to stop"))(_ref._wai
 shows_wait(lambda names: Wait(names["cell"], "to start"))(await_ready)
 shows_wait(_of_stream)(_stream.__anext__)
 shows_wait(_of_send)(send_when_space)
-shows_wait(_of_group)(GroupBackpressure.wait_for_member)

@@ -16,10 +16,10 @@ from actors._model.core._current import current_cell
 from actors._model.core._timer_queue import TimerEntry
 from actors.entities._errors import TooManyRequests, path_of, rejected_by_store
 from actors.node import DeliveryUnknown, NotDelivered
-from lifecycle._tasks._waits import Wait, shows_wait
 from lifecycle._util._backoff import backoff_delay
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._struct import Struct
+from lifecycle._util._task_waits import Wait, shows_wait
 lazy from actors._model.core._deadlock import Edge
 lazy from actors.entities._stores._protocol import EntityId
 

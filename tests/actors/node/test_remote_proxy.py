@@ -144,3 +144,21 @@ async def test_a_spawn_that_a_broken_link_interrupts_leaves_no_actor(autojump_cl
                 await pair.a.spawn_on("b", hold, 0.2)
         await trio.sleep(1)
         assert HANDLED == [1, -1]
+
+
+async def test_a_dump_shows_the_wait_for_an_actor_on_another_node(autojump_clock: trio.abc.Clock) -> None:
+    async def ask_late(inbox: Inbox[str]) -> None:
+        async for _ in inbox:
+            await trio.sleep(2)
+            await ref.ask(Slowly(1, 10))
+
+    async with open_pair(**GRANTED) as pair:
+        ref = await supervised(pair)
+        (await pair.here.spawn(ask_late, name="asker")).tell("go")
+        await trio.sleep(7)
+        waits = {actor.path: actor.waiting_for for actor in pair.here.dump().actors}
+        assert waits["/asker"] == ("/keeper (Slowly, 5 s)",)
+        [forwarded] = waits["/keeper"]
+        assert forwarded.startswith("//b/")
+        assert forwarded.endswith(" (Slowly, 5 s)")
+        await trio.sleep(10)
