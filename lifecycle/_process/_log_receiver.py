@@ -1,6 +1,9 @@
-"""In the parent, handle the log records of a child process in a thread.
+"""In the parent, handle the log records of a child process.
 
 Nothing more is read while the handlers are busy, so a child that logs faster than they write blocks on its socket.
+
+Design: Filters and handlers run on the event loop, as they do for the program's own records. One that sends an actor a
+message or uses a SQLite connection works only there. Those of a job run in a thread, as they do for any `def` job.
 """
 
 import atexit
@@ -37,7 +40,7 @@ MAX_RECEIVES: Final = 16
 
 MAX_THREADS: Final = 100
 LOG_TIMEOUT: Final = 1.0
-"""Seconds for the last records of a call or of a child. Their thread then continues alone."""
+"""Seconds for the last records of a child. Their thread then continues alone."""
 
 _THREADS: Final = trio.lowlevel.RunVar[trio.CapacityLimiter | None]("tenure_log_threads", default=None)
 
@@ -49,11 +52,19 @@ class RecordReceiver:
     Filters and handlers see the child's value of `variable`. Their failure is reported to the logger `logger`.
     """
 
-    def __init__(self, connection: socket.socket, logger: str, variable: ContextVar[Any] | None = None) -> None:
+    def __init__(
+        self,
+        connection: socket.socket,
+        logger: str,
+        variable: ContextVar[Any] | None = None,
+        *,
+        in_thread: bool = False,
+    ) -> None:
         connection.setblocking(False)
         self._socket = connection
         self._log = get_logger(logger)
         self._variable = variable
+        self._in_thread = in_thread
         self._partial = bytearray()
         self._lines: deque[bytearray] = deque()
         self._handling = trio.Lock()
@@ -97,7 +108,7 @@ class RecordReceiver:
     async def drain(self, deadline: float = inf) -> None:
         """Handle the records that have been sent so far, or stop waiting at `deadline`.
 
-        After that or a cancellation, a thread that has started continues.
+        After that or a cancellation, a thread that has started continues. The event loop finishes what it has read.
         """
         if self.has_records():
             with trio.move_on_at(deadline):
@@ -107,6 +118,11 @@ class RecordReceiver:
                     await self._handle_received()
 
     async def _handle_received(self) -> None:
+        if not self._in_thread:
+            while self._lines:
+                self._handle_next()
+                await trio.lowlevel.cancel_shielded_checkpoint()
+            return
         if (threads := _THREADS.get()) is None:
             _THREADS.set(threads := trio.CapacityLimiter(MAX_THREADS))
         while self._lines or self._in_order.locked():
@@ -137,15 +153,19 @@ class RecordReceiver:
         """Pass the records that have been received to their handlers, in this thread."""
         with self._in_order:
             while self._lines:
-                with suppress(BaseException):  # Neither a partial record nor a broken handler may end the program.
-                    sent: SentRecord = pickle.loads(a2b_base64(self._lines.popleft()))
-                    context = Context()
-                    if self._variable is not None:
-                        context.run(self._variable.set, sent.context)
-                    try:
-                        context.run(_handle, sent)
-                    except Exception as error:
-                        self._report(sent, error)
+                self._handle_next()
+
+    @trio.lowlevel.enable_ki_protection  # It would suppress a Ctrl-C.
+    def _handle_next(self) -> None:
+        with suppress(BaseException):  # Neither a partial record nor a broken handler may end the program.
+            sent: SentRecord = pickle.loads(a2b_base64(self._lines.popleft()))
+            context = Context()
+            if self._variable is not None:
+                context.run(self._variable.set, sent.context)
+            try:
+                context.run(_handle, sent)
+            except Exception as error:
+                self._report(sent, error)
 
     def _report(self, sent: SentRecord, error: Exception) -> None:
         """Log the first failure of a filter or handler. It omits the message, which the filter may have redacted."""

@@ -172,7 +172,7 @@ class ChildPool(WorkerPool[JobProcess]):
             log, log_fd = connections.socket_pair()
             calls, calls_fd = connections.socket_pair()
             child = await JobProcess.start(connections)
-        child.logs = RecordReceiver(log, "tenure.app", CURRENT)
+        child.logs = RecordReceiver(log, "tenure.app", CURRENT, in_thread=True)
         child.started_at, child.ended = trio.current_time(), trio.Event()
         with calls:
             # `wait` kills the programs that the child leaves if it dies during its imports. They may hold its pipes.

@@ -83,7 +83,7 @@ class Slow(logging.Handler):
             time.sleep(0.5)
             print("waits" if not os.path.exists("done") else "has no limit")
         elif number == 1995:
-            time.sleep(2.5)  # longer than the parent waits for the end of a call and of a child
+            time.sleep(2.5)  # longer than the parent waits for a thread at the end of a child
         print(number)
 
 def work():
@@ -98,6 +98,32 @@ def work():
 def test_a_flood_waits_for_a_slow_handler_and_no_exit_loses_its_end(run, kind):
     output, _ = run(kind, FLOODS, "log.addHandler(Slow())")
     assert output.split() == ["waits", *map(str, range(2000))]
+
+
+TELLS = """
+class Alerts(Actor):
+    @method
+    def show(self, text: str) -> None:
+        print(text)
+
+class Alert(logging.Handler):
+    def emit(self, record):
+        self.alerts.tell(Alerts.show(record.getMessage()))
+
+def work():
+    log.error("failed")
+
+async def with_alerts(main):
+    async with open_system() as system:
+        Alert.alerts = await system.spawn(Alerts)
+        log.addHandler(Alert())
+        await main()
+"""
+
+
+@BOTH
+def test_a_handler_can_send_an_actor_a_message(run, kind):
+    assert run(kind, TELLS, "sys.exit(trio.run(with_alerts, main))") == ("failed\n", "")
 
 
 def test_an_actors_exit_handler_can_log(run):
