@@ -7,7 +7,7 @@ from functools import partial
 import attrs
 import pytest
 
-from actors import Actor, Inbox, Request, StartFailed, method
+from actors import Actor, Inbox, Mailbox, MailboxFull, Request, StartFailed, method
 from actors.node import NotSerializable, in_process
 from actors.testing import open_test_system
 from tests.actors.node._pair import open_pair
@@ -94,6 +94,29 @@ async def test_a_factory_takes_keywords(autojump_clock):
         pair.b.allow(shows)
         ref = await pair.here.spawn(pair.a.remote(shows, at="b")(1, key="k"))
         assert await ref.ask(Show()) == "((1,), 'k')"
+
+
+@pytest.mark.parametrize("call", CALLS)
+async def test_a_partial_of_a_factory_passes_its_arguments(autojump_clock, call):
+    body, args, keywords, expected = call
+    async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
+        pair.b.allow(body)
+        ref = await pair.here.spawn(partial(pair.a.remote(body, at="b"), *args, **keywords), name="shows")
+        assert pair.here.find("/shows", body) == ref
+        assert await ref.ask(Show() if body is shows else Shows.show()) == repr(expected)
+
+
+class Narrow(Rest):
+    mailbox = Mailbox(limit=1)
+
+
+async def test_a_partial_of_a_factory_keeps_the_mailbox_of_the_class(autojump_clock):
+    async with open_pair(b_grants={"a": ["spawn", "stop"]}) as pair:
+        pair.b.allow(Narrow)
+        ref = await pair.here.spawn(partial(pair.a.remote(Narrow, at="b"), 1))
+        ref.tell(Shows.show())
+        with pytest.raises(MailboxFull):
+            ref.tell(Shows.show())
 
 
 async def test_arguments_that_do_not_fit_are_refused_with_their_names(autojump_clock):
