@@ -1,6 +1,6 @@
 """Start the actors that peers spawn. One that has a proxy gets its path, so that log lines name the same actor."""
 
-from typing import Any, final
+from typing import Any, Final, final
 
 import trio
 
@@ -11,6 +11,9 @@ from actors._model.supervision._supervisor import Supervisor
 lazy from actors._model.core._cell import Cell
 lazy from actors._model.core._ref import Ref
 lazy from actors._model.supervision._handle import Supervision
+
+MAX_DEPTH: Final = 32
+"""A peer chooses the path, and each part starts an actor."""
 
 
 @final
@@ -30,7 +33,7 @@ class Guests:
         parent = cell_of(self._root.ref)
         try:
             async with self._lock:
-                for part in parents:
+                for part in parents[:MAX_DEPTH]:
                     parent = await _parent_named(part, parent)
             child.name = None if _child_named(name, parent) else name
             return await _supervisor_in(parent).start_child(child)

@@ -18,6 +18,7 @@ from actors import (
     Inbox,
     Ref,
     StartFailed,
+    Supervisor,
     method,
     one_for_all,
     one_for_one,
@@ -74,6 +75,15 @@ async def test_remote_failure_still_matches_what_no_other_class_does(autojump_cl
         worker = await supervision.start(Child(remote(pair, Worker), str(tmp_path / "journal")))
         await crash(worker)
         assert (await worker.wait_stopped()).failed
+
+
+async def test_a_node_starts_a_limited_number_of_supervisors_for_the_path_of_a_proxy(autojump_clock, tmp_path):
+    async with open_pair(b_grants=GRANTS) as pair:
+        child = Child(remote(pair, Worker), str(tmp_path / "journal"), name="worker")
+        for _ in range(40):
+            child = Child(Supervisor, one_for_one(), child, name="s")
+        await pair.here.supervise(one_for_one(), child)
+        assert pair.there.find(f"/net/node/guests/a{'/s' * 31}/worker", Worker).alive
 
 
 async def test_an_instance_that_waits_for_its_restart_stops_when_its_proxy_is_lost(autojump_clock, tmp_path):
