@@ -13,11 +13,11 @@ from typing import NamedTuple
 from actors._jobs.table._open import can_have_job_table
 from actors._model.core._internals import core_of
 from actors._model.core._open_system import open_system
-from actors._model.core._sigterm import ignore_at_sigterm
 from actors._model.stopping._infrastructure import outlasting_actors
 from actors._store_context import StoreContext, running_context
 from leases import open_store
 lazy from actors import System
+lazy from actors._model.core._sigterm import ignore_at_sigterm
 
 lazy from .etcd._engine import ChannelEngine, open_engine
 

@@ -15,9 +15,9 @@ from actors._model.core._deferred import take_inline_ask
 from actors._model.core._inline import PENDING, run_inline
 from actors._model.core._ref import Ref
 from actors._model.core._reply import check_timeout
-from actors._model.core._sigterm import is_sigterm_pending, withhold
 from actors._model.mailbox._envelopes import INLINE
 lazy from actors._model.core._message import Asked
+lazy from actors._model.core._sigterm import is_sigterm_pending, withhold
 lazy from actors.entities import EntityRef
 
 from ._stepped_ask import SteppedAsk

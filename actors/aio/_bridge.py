@@ -19,10 +19,10 @@ from actors._model.core._current import current_reader
 from actors._model.core._internals import queue_of
 from actors._model.core._raises import declared_for, log_unreceived
 from actors._model.core._ref import Ref
-from actors._model.core._sigterm import withhold
 from lifecycle._util._environment import simulated_environment
 lazy from actors._model.core._calls._stream import Stream
 lazy from actors._model.core._message import Asked, Exit
+lazy from actors._model.core._sigterm import withhold
 lazy from lifecycle import StopMode
 
 lazy from ._streams import BridgedStream

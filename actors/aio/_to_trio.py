@@ -9,9 +9,9 @@ import trio
 from trio.lowlevel import current_task, in_trio_task, spawn_system_task
 
 from actors._model.core._current import current_reader
-from actors._model.core._sigterm import is_ending_a_block, withhold
 from lifecycle._runtime._block import CALLERS
 from lifecycle._util._fresh_context import fresh_context
+lazy from actors._model.core._sigterm import is_ending_a_block, withhold
 
 from ._guest import Completion, GuestRun
 lazy from ._waiting_readers import waiting_readers

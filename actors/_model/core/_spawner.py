@@ -25,14 +25,14 @@ from ._actor import ActorFor, is_actor
 from ._body import body_of
 from ._dormant_start import note_dormant, start_dormant
 from ._internals import cell_of
-from ._keywords import keyword_error
 from ._open_scopes import uncancelled_task
-from ._sigterm import withhold
 from ._start import await_ready, start_cell
 lazy from ._cell import Cell
 lazy from ._inbox import Inbox
+lazy from ._keywords import keyword_error
 lazy from ._namespace import ChildNamespace
 lazy from ._ref import AnyRef, Ref
+lazy from ._sigterm import withhold
 
 
 class Spawner:

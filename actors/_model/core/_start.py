@@ -16,11 +16,11 @@ import trio
 from trio.lowlevel import disable_ki_protection, enable_ki_protection
 
 from actors._errors import ActorStopped, StartFailed, SystemStopped
-from actors._model.stopping._needs import declare_needs
 from actors._model.telemetry._tracing import clear_trace_context
 from lifecycle._util._error_observers import report_received
 from lifecycle._util._exceptions import with_ordinary_errors
 lazy from actors._mailbox._settings import Mailbox
+lazy from actors._model.stopping._needs import declare_needs
 
 from ._body import body_of, mailbox_of
 from ._cell import Cell
