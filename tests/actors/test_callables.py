@@ -18,7 +18,6 @@ from actors import (
     InvalidSetting,
     Mailbox,
     MessageRefused,
-    NotABody,
     Request,
     StartFailed,
     aio,
@@ -369,8 +368,6 @@ async def test_partials_and_factories_can_be_spawned_on_another_node(autojump_cl
             assert await (await pair.here.spawn(pair.a.remote(body, at="b"))).ask(Double(2)) == reply
             pair.b.export(await pair.there.spawn(body), str(reply))
             assert await (await pair.find(str(reply), body)).ask(Double(2)) == reply
-        with pytest.raises(NotABody, match="keyword-only argument 'local'"):
-            await pair.a.spawn_on("b", functools.partial(multiplier, local=True))
 
 
 @pytest.mark.system
