@@ -304,7 +304,7 @@ async def test_two_expressions_run_side_by_side_and_the_last_one_catches_up(simu
 async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(simulation, monkeypatch, step):
     """It is paused just before the step, and takes that step before any other task of its process runs."""
     schedule, enqueued, stalls = Schedule("* * * * *"), [], [step]
-    is_overloaded, request = Scheduler._is_overloaded, Scheduler._request
+    is_overloaded, request = Scheduler._room_for, Scheduler._request
 
     async def stall(before):
         if before in stalls:
@@ -329,7 +329,7 @@ async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(sim
             await stall("enqueue")
         return overloaded
 
-    monkeypatch.setattr(Scheduler, "_is_overloaded", stall_before_enqueue)
+    monkeypatch.setattr(Scheduler, "_room_for", stall_before_enqueue)
     monkeypatch.setattr(Scheduler, "_request", lambda self, tick: enqueued.append(tick) or request(self, tick))
     east = await start(simulation, "east", schedule.app)
     await trio.sleep(10)
