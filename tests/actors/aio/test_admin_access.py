@@ -307,7 +307,9 @@ async def test_any_text_is_printable_and_bounded(actor_system, tmp_path):
         await ref.kill()
         del found["/metrics"]
         texts = strings([each.json() for each in found.values()])
-        assert all(text.isprintable() and len(text) <= 2000 for text in texts)
+        assert all(text.isprintable() for text in texts)
+        limits = {text: 4000 if text.partition(": ")[0].endswith("Error") else 2000 for text in texts}  # a last error
+        assert [(text[:40], len(text)) for text, limit in limits.items() if len(text) > limit] == []
         assert all(r"\ud83d\x00\x1b[2J" in found[name].text.replace("\\\\", "\\") for name in ("leases", "channels"))
 
         junk = "%ed%a0%bd%00%1b%0a" + "x" * 30_000

@@ -304,7 +304,7 @@ async def test_two_expressions_run_side_by_side_and_the_last_one_catches_up(simu
 async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(simulation, monkeypatch, step):
     """It is paused just before the step, and takes that step before any other task of its process runs."""
     schedule, enqueued, stalls = Schedule("* * * * *"), [], [step]
-    is_overloaded, request = Scheduler._room_for, Scheduler._request
+    room_for, request = Scheduler._room_for, Scheduler._request
 
     async def stall(before):
         if before in stalls:
@@ -325,7 +325,7 @@ async def test_a_process_that_has_lost_the_lock_neither_enqueues_nor_records(sim
         if stalls:
             monkeypatch.setattr(type(store), "commit", stall_before_record)
         with trio.CancelScope(shield=True):
-            overloaded = await is_overloaded(self, ticks)
+            overloaded = await room_for(self, ticks)
             await stall("enqueue")
         return overloaded
 
