@@ -169,7 +169,7 @@ async def test_isolation_delays_the_recovery_from_a_crash_only_briefly(simulatio
 
 @pytest.mark.system
 # With some other seeds, c gets the partitions after its pause, so that no request runs on b.
-@pytest.mark.tenure_simulation(seeds=scaled([0], [0, 2]))
+@pytest.mark.tenure_simulation(seeds=scaled([2], [2, 3]))
 async def test_two_unrelated_crashes_fail_none_of_the_running_requests(simulation):
     starts = []
     servers = await start_servers(simulation, "abc", starts)
