@@ -19,7 +19,7 @@ from actors._errors import ActorCrashed, ActorStopped, combine_failures
 from actors._model.mailbox._envelopes import SystemEnvelope, uncharge
 from actors._model.mailbox._queue import NO_HANDLERS
 from lifecycle._util._error_observers import report_caught
-from lifecycle._util._exception_tree import leaves, members
+from lifecycle._util._exception_tree import leaves, members, related
 from lifecycle._util._exceptions import clear_locals
 from lifecycle._util._text import MAX_LAST_ERROR, describe_error
 from lifecycle._util._tracebacks import application_line
@@ -128,6 +128,9 @@ def keep_failed(parent: Cell, slot: object, cell: Cell) -> None:
     kept[slot] = cell
     if cell.exit is not None and cell.exit.cause is not None:
         clear_locals(cell.exit.cause)
+        for each in related(cell.exit.cause):
+            if type(each) is AttributeError:  # It refers to the object, which is often the actor with all of its state.
+                each.obj = None
     if len(kept) > MAX_FAILED_KEPT:
         oldest = kept.pop(next(iter(kept)))
         recovery.earlier_starts += restarts_of(oldest)

@@ -1,5 +1,8 @@
 """A key or a leader's child that keeps crashing stays in the dump, with all its restarts and its last error."""
 
+import gc
+import weakref
+
 import pytest
 import trio
 
@@ -78,3 +81,30 @@ async def test_the_child_of_a_leader_keeps_its_counts_across_terms(actor_system,
         [actor] = [each for each in system.dump().actors if each.body.endswith("poller")]
         assert (actor.restarts, actor.error) == (len(starts) - 1, "OSError: no volume")
         await trio.sleep(0.37)
+
+
+@pytest.mark.actor_system(unread_failures=AttributeError)
+async def test_a_failed_key_that_is_listed_does_not_keep_its_state(actor_system, caplog):
+    caplog.set_level("CRITICAL", "tenure.actors")  # A captured record keeps the frames of the crash.
+
+    class State:
+        pass
+
+    states = weakref.WeakSet()
+
+    class Misspelled(Actor):
+        def __init__(self, key):
+            self.state = State()
+            states.add(self.state)
+
+        @method
+        def crash(self) -> None:
+            print(self.stat)
+
+    devices = await actor_system.per_key(Misspelled, strategy=one_for_one(0, backoff=None))
+    devices.tell(7, Misspelled.crash())
+    await trio.sleep(1)
+    _, failed = actor_system.dump().actors
+    assert failed.state == "failed"
+    gc.collect()
+    assert len(states) == 0
