@@ -30,7 +30,7 @@ from lifecycle._util._log_lines import safe_traceback
 from lifecycle._util._logs import get_logger
 from lifecycle._util._text import try_format
 
-from ._log_settings import SentRecord, chain, code_key, handler_key, place_of, without
+from ._log_settings import SENDERS, SentRecord, chain, code_key, handler_key, place_of, without
 lazy from ._worker import RemoteTraceback
 
 MAX_RECORD_BYTES: Final = 32_000_000
@@ -215,6 +215,10 @@ def _handle(sent: SentRecord) -> None:
     if any(sent.places) and not logger.isEnabledFor(record.levelno):  # The child has its own level for its handlers.
         return
     record = passed if isinstance(passed, logging.LogRecord) else record  # A filter can replace it.
+    is_unhandled = not sent.places and not any(sent.handlers.values())
+    if SENDERS and is_unhandled:  # This process is a child too, so the program's handlers are in its parent.
+        SENDERS[0](logger, record)
+        return
     loggers = [*chain(logger)]
     handlers = [
         one for each in loggers for one in without(each.handlers, handler_key, sent.handlers.get(each.name, ()))

@@ -3,7 +3,10 @@
 import logging
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+SENDERS: Final[list[Callable[[logging.Logger, logging.LogRecord], None]]] = []
+"""In a child process, the function that passes a record to its own handlers and to its parent. Otherwise empty."""
 
 
 class LoggerSettings(NamedTuple):

@@ -169,3 +169,36 @@ work = partial(exec, "import sys; print('logging' in sys.modules); import loggin
 """
     setup = "logging.basicConfig(level='INFO'); logging.getLogger('tenure').setLevel('ERROR')"
     assert run("lane", definitions, setup) == ("False\n", "INFO:root:late\n")
+
+
+NESTS = """
+import threading
+
+def fail():
+    try:
+        {}["key"]
+    except KeyError:
+        log.exception("failed")
+
+class Inner(Actor):
+    @method
+    def run(self) -> None:
+        fail()
+
+async def nest():
+    async with open_system() as system:
+        await (await system.spawn(in_process(Inner))).ask(Inner.run())
+
+def work():
+    thread = threading.Thread(target=trio.run, args=(nest,))
+    thread.start()
+    thread.join()
+"""
+
+
+def test_the_record_of_a_childs_child_reaches_the_programs_handler(run):
+    setup = """logging.basicConfig(stream=sys.stdout, format="%(levelname)s %(message)s")"""
+    output, errors = run("actor", NESTS, setup)
+    assert output.startswith("ERROR failed\nTraceback")
+    assert output.endswith("KeyError: 'key'\n")
+    assert (output.count("ERROR failed"), errors) == (1, "")
