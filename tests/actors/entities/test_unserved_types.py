@@ -25,7 +25,8 @@ class Deposit(Request[int]):
 class Wallet(Entity[Deposit, int]):
     @handles(Deposit)
     def deposit(self, msg):
-        self.state += msg.amount
+        if msg.amount:  # An assignment would store the state, and a deposit of 0 stands for a read.
+            self.state += msg.amount
         if msg.reminds:
             self.remind("later", Deposit(0), after=3600)
         return self.state
