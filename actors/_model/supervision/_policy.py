@@ -8,8 +8,9 @@ import sys
 from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
+from inspect import getattr_static
 from types import MappingProxyType
-from typing import Final, Literal, cast, final, get_args
+from typing import Any, Final, Literal, cast, final, get_args
 lazy import random
 
 import attrs
@@ -81,8 +82,10 @@ class Strategy:
 
 def _classes_and_members(error: BaseException) -> tuple[Sequence[type[object]], Sequence[BaseException]]:
     """Return the classes of an exception, most specific first, and its members if it is a group."""
-    # A `RemoteFailure` has those of the exception that it stands for.
-    return (*getattr(error, "classes_", ()), *type(error).__mro__), getattr(error, "members_", None) or members(error)
+    if not getattr_static(type(error), "stands_for_another_", False):  # The error's own attributes may raise.
+        return type(error).__mro__, members(error)
+    remote: Any = error  # A `RemoteFailure` has those of the exception that it stands for.
+    return (*remote.classes_, *type(error).__mro__), remote.members_
 
 
 def one_for_one(

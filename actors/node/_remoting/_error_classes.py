@@ -17,7 +17,7 @@ type ClassNames = tuple[tuple[str, ...], ...]
 
 def class_names(error: BaseException) -> ClassNames:
     """Return the names of the classes of `error`, and then those of each kind of exception in it."""
-    inside = getattr(error, "members_", None) or (leaves(error) if members(error) else ())
+    inside = error.members_ if type(error) is RemoteFailure else (leaves(error) if members(error) else ())
     return _names_of(error), *[*dict.fromkeys(map(_names_of, inside))][:MAX_NAMES]
 
 
@@ -30,7 +30,7 @@ def with_classes(failure: RemoteFailure, names: ClassNames) -> RemoteFailure:
 
 
 def _names_of(error: BaseException) -> tuple[str, ...]:
-    classes = (*getattr(error, "classes_", ()), *type(error).__mro__)
+    classes = (*(error.classes_ if type(error) is RemoteFailure else ()), *type(error).__mro__)
     own = (cls for cls in classes if issubclass(cls, BaseException) and not issubclass(RemoteFailure, cls))
     return tuple(map(wire_name, own))[:MAX_NAMES]
 
